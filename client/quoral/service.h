@@ -26,7 +26,7 @@ typedef enum {
     /* Another process has registered the same instance name. This one registers again when that key is deleted. */
     QUORAL_SERVICE_TAKEN,
     QUORAL_SERVICE_DRAINING, /* still registered, but no longer chosen */
-    QUORAL_SERVICE_LEAVING,  /* being deregistered */
+    QUORAL_SERVICE_LEAVING,  /* being deregistered; quoral_serve first sends its last reply */
     QUORAL_SERVICE_GONE,     /* deregistered; this state is final */
 } quoral_service_state_t;
 

@@ -43,7 +43,7 @@ typedef void quoral_handler_t(void *arg, const quoral_bytes_t *frames, size_t fr
 /* Runs a request-reply worker with a socket of its own. It behaves as quoral_worker_new describes, and passes each
  * request to `handler`, along with `service->arg`. `options` may be NULL. Requests of pools that it cannot start soon,
  * or that have not started when it drains, go back to their pools. Unless you choose a drain window, its drain ends
- * after 5 s without a job, if no caller is connected.
+ * after 5 s without a job, if no caller is connected. It stays listed as draining until its last reply is sent.
  *
  * Returns true after the worker has drained and flushed its last replies. Returns false if an argument is invalid, the
  * socket fails, or the cluster refuses a secured worker; quoral_error gives the reason. It also fails if it is called
@@ -57,7 +57,7 @@ QUORAL_API void quoral_answer_add(quoral_answer_t *self, quoral_bytes_t frame);
 
 /* Makes the request fail with `code` and a copy of `text`, which may be NULL. The reply's frames and any later error
  * are discarded. A code that is not an error becomes QUORAL_UNKNOWN. A REQ socket or a pool before 0.14.0 cannot read
- * an error, so it gets no reply, and the text goes to on_log. */
+ * an error, so it gets no reply, and the text is logged. */
 QUORAL_API void quoral_answer_fail(quoral_answer_t *self, quoral_code_t code, const char *text);
 
 /* Returns the time until the caller stops waiting, 0 after that, or UINT32_MAX if the request has no deadline. */

@@ -27,13 +27,15 @@ bool instance_is_host_and_port(slice_t text)
 }
 
 /* etcd's gRPC resolver dials the member "Addr", which must have no scheme and no path. Its characters need no escaping,
- * so the largest possible value does not grow. */
-static void write_resolver_address(json_writer_t *json, const char *address)
+ * so the largest possible value does not grow. The resolver reads nothing else, so only an instance that takes work has
+ * it. A value of another type would not do: the resolver ignores such an update, and keeps the old address. */
+static void write_resolver_address(json_writer_t *json, const instance_t *instance)
 {
-    const char *mark = strstr(address, "://");
-    const char *rest = mark ? mark + 3 : address;
+    const char *mark = strstr(instance->address, "://");
+    const char *rest = mark ? mark + 3 : instance->address;
     slice_t host_and_port = slice(rest, strcspn(rest, "/?#"));
-    if (instance_is_host_and_port(host_and_port)) {
+    if (instance->state == INSTANCE_READY && !instance->is_paused && instance->weight > 0 &&
+        instance_is_host_and_port(host_and_port)) {
         json_write_slice(json, "Addr", host_and_port);
     }
 }
@@ -93,7 +95,7 @@ void instance_write(buf_t *out, const instance_t *instance)
     if (instance->started_ms) {
         json_write_u64(&json, "started_ms", instance->started_ms);
     }
-    write_resolver_address(&json, instance->address);
+    write_resolver_address(&json, instance);
     json_write_close(&json, '}');
 }
 
@@ -263,6 +265,9 @@ const char *instance_problem(slice_t value)
 static bool add_request(json_t *root, instance_request_t request)
 {
     assert(request != INSTANCE_REQUEST_NONE);
+    if (request != INSTANCE_REQUEST_RESUME) {
+        (void)json_object_del(root, "Addr"); /* it may be absent */
+    }
     if (request == INSTANCE_REQUEST_DRAIN) {
         return json_object_set_new(root, "state", json_string(state_names[INSTANCE_DRAINING])) == 0;
     }

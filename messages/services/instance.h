@@ -5,7 +5,8 @@
  *
  * Only the address is required. Unknown members are ignored, so that the format can be extended. "suspect_ms" is
  * written whenever it was set explicitly, even to the default time, because its presence selects the rule for suspects
- * (messages/services/instance_set.h). "Addr" is written for etcd's gRPC resolver, and never read. */
+ * (messages/services/instance_set.h). "Addr" is written for etcd's gRPC resolver while the instance takes work, and
+ * never read. */
 #pragma once
 
 #include "base/buf.h"

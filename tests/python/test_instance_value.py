@@ -16,6 +16,13 @@ class InstanceValueTest(unittest.TestCase):
             self.assertEqual(json.loads(_instance.write(value)).get("Addr"), dialed, address)
             self.assertEqual(_instance.read(_instance.write(value)), value)
 
+    def test_only_an_instance_that_takes_work_has_an_address_for_the_grpc_resolver(self):
+        ready = _instance.Value("h:1", {})
+        for text in (_instance.write(ready._replace(state="unready")), _instance.write(ready._replace(state="draining")),
+                     _instance.write(ready, is_paused=True), _instance.write(ready._replace(weight=0))):
+            self.assertNotIn("Addr", json.loads(text))
+            self.assertEqual(_instance.read(text).address, "h:1")
+
 
 if __name__ == "__main__":
     unittest.main()

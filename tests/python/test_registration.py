@@ -149,17 +149,29 @@ class PausingTest(unittest.TestCase):
         self.store._answer(put.method.rpartition("/")[2], put.body)
         self.assertEqual(self.store.value, DRAINING)
 
-    def test_a_new_instance_takes_over_the_key_with_one_write_even_without_permission_to_read(self):
-        for is_write_only in False, True:
-            self.begin()
-            self.store.is_write_only = is_write_only
-            self.store.write(b"another's", 4711)
-            revision = self.store.revision
-            for now in (0.0, 0.0, 0.1, 1.0):
-                self.registration.step(self.store, now)
-                self.store.answer(now)
-            self.assertEqual((self.registration.state, self.registration.refusal), (ServiceState.REGISTERED, ""))
-            self.assertEqual((self.store.value, self.store.revision), (VALUE, revision + 1))
+    def test_a_new_instance_takes_over_the_key_with_one_write_once_it_may_read(self):
+        self.begin()
+        self.store.is_write_only = True
+        self.store.write(b"another's", 4711)
+        revision = self.store.revision
+        for now in range(10):
+            self.registration.step(self.store, now / 10)
+            self.store.answer(now / 10)
+        self.assertEqual((self.registration.state, self.store.revision), (ServiceState.PENDING, revision))
+        self.assertIn("needs permission to both read and write", self.registration.refusal)
+        self.store.is_write_only = False
+        for now in (2.0, 3.0):
+            self.registration.step(self.store, now)
+            self.store.answer(now)
+        self.assertEqual((self.registration.state, self.registration.refusal), (ServiceState.REGISTERED, ""))
+        self.assertEqual((self.store.value, self.store.revision), (VALUE, revision + 1))
+
+    def test_a_refused_instance_does_not_appear_by_draining(self):
+        self.begin()
+        self.store.is_write_only = True
+        self.states()
+        self.registration.drain(DRAINING, 10, 1.0)
+        self.assertEqual((max(self.states()), self.store.revision), (ServiceState.GONE, 1))
 
     def test_a_repeated_put_does_not_erase_the_request(self):
         self.lose_first_put()
@@ -180,14 +192,6 @@ class PausingTest(unittest.TestCase):
         self.registration.set(BEGINNING)
         self.states()
         self.assertEqual((self.registration.is_paused, self.store.value), (False, BEGINNING))
-
-    def test_health_changes_without_permission_to_read(self):
-        self.store.is_write_only = True
-        self.registration.set(BEGINNING)
-        for now in (1.0, 2.0):
-            self.registration.step(self.store, now)
-            self.store.answer(now)
-        self.assertEqual(self.store.value, BEGINNING)
 
 
 class FollowingTest(unittest.TestCase):

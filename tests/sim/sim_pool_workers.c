@@ -70,7 +70,8 @@ static void start(pool_worker_t *self)
         client_registration_new(&(client_registration_cfg_t){.key = buf_slice(&key),
                                                              .subscribers = buf_slice(&subscribers),
                                                              .ttl_s = PROGRAM_TTL_S,
-                                                             .drain_us = pools->drain_us});
+                                                             .drain_us = pools->drain_us,
+                                                             .outlasts_drain = true});
     buf_deinit(&key);
     buf_deinit(&subscribers);
     register_value(self, client_registration_set);
@@ -234,6 +235,17 @@ static void finish_job(pool_worker_t *self, pool_handler_t *handler, uint64_t no
     }
 }
 
+/* It follows `check_leave` in quoral_serve_shell.c. */
+static void leave_if_idle(pool_worker_t *self, uint64_t now_us)
+{
+    if (client_registration_state(self->run.registration) == CLIENT_REGISTRATION_LEAVING &&
+        STAILQ_EMPTY(&self->run.core.queue) && self->run.core.running == 0 && !self->run.has_left) {
+        self->run.has_left = true;
+        client_registration_leave(self->run.registration, now_us);
+        program_wake(&self->process.program, now_us);
+    }
+}
+
 /* It follows `check_end` in quoral_serve_shell.c, which waits for a backlog. A refusal is too small to be one. */
 static bool has_drained(pool_worker_t *self, uint64_t now_us)
 {
@@ -270,6 +282,7 @@ uint64_t worker_act(pool_worker_t *self)
                                      CLIENT_REGISTRATION_DRAINING);
     }
     uint64_t due_us = links_read_requests(self);
+    leave_if_idle(self, now_us);
     if (has_drained(self, now_us)) {
         sim_trace(program->sim, "p%u HAS DRAINED", program->index);
         program->sim->counts[COUNT_DRAINS]++;

@@ -128,6 +128,7 @@ typedef struct pool_worker {
         link_packet_t *reply; /* of which the core has sent the first `reply_frames` */
         size_t reply_frames;
         uint64_t replied_us, quiet_us;
+        bool has_left;
     } run;
 } pool_worker_t;
 

@@ -78,7 +78,7 @@ static instance_t value_of(const quoral_service_options_t *options,
 }
 
 static client_registration_t *registration_of(const quoral_service_options_t *options,
-                                              const char *instance)
+                                              const char *instance, bool outlasts_drain)
 {
     buf_t key = {0};
     buf_t subscribers = {0};
@@ -88,6 +88,7 @@ static client_registration_t *registration_of(const quoral_service_options_t *op
         .key = buf_slice(&key),
         .subscribers = buf_slice(&subscribers),
         .ttl_s = options->ttl_s ? options->ttl_s : TTL_S,
+        .outlasts_drain = outlasts_drain,
         .drain_us = (uint64_t)(options->drain_ms ? options->drain_ms : DRAIN_MS) * US_PER_MS};
     client_registration_t *registration = client_registration_new(&cfg);
     buf_deinit(&key);
@@ -146,11 +147,15 @@ static bool value_fits(const quoral_service_options_t *options, const quoral_ser
                        const client_service_extras_t *extras)
 {
     quoral_service_t sample = {.value = value_of(options, plan, extras)};
-    sample.value.is_paused = true; /* the longest state */
     service_follows_init(&sample.follows, plan);
     buf_t text = {0};
     write_value(&sample, &text);
-    size_t bytes = text.len + REQUEST_BYTES_MAX + (extras->refresh ? REFRESH_BYTES_MAX : 0);
+    size_t ready_bytes = text.len; /* with "Addr" */
+    sample.value.is_paused = true; /* the longest of the other states */
+    buf_clear(&text);
+    write_value(&sample, &text);
+    size_t bytes = (ready_bytes > text.len ? ready_bytes : text.len) + REQUEST_BYTES_MAX +
+                   (extras->refresh ? REFRESH_BYTES_MAX : 0);
     buf_deinit(&text);
     service_follows_deinit(&sample.follows);
     instance_deinit(&sample.value);
@@ -191,7 +196,7 @@ quoral_service_t *client_service_new(quoral_client_t *client,
                                        : xasprintf("%016llx", (unsigned long long)client_random());
     self->name = xstrdup(options->name);
     self->ttl_s = options->ttl_s ? options->ttl_s : TTL_S;
-    self->registration = registration_of(options, self->instance);
+    self->registration = registration_of(options, self->instance, extras->outlasts_drain);
     self->value = value_of(options, &plan, extras);
     self->first_address = xstrdup(options->address);
     self->refresh = extras->refresh;

@@ -1,9 +1,11 @@
 #include "client/native/services/client_registration.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/wire.h"
 #include "base/xalloc.h"
+#include "messages/errors.h"
 #include "messages/field_numbers.h"
 #include "messages/services/instance.h"
 #include "client/native/services/client_follow.h"
@@ -20,7 +22,12 @@ _Static_assert(PB_TXN_RESPONSE_HEADER == PB_PUT_RESPONSE_HEADER &&
  * second for which quoral_service_destroy waits. */
 #define LAST_VALUE_US 250000u
 
-typedef enum { SERVING, DRAINING, LEAVING } phase_t;
+typedef enum {
+    SERVING,
+    DRAINING,
+    FINISHING, /* the drain has ended, but the key stays until the owner has sent its last reply */
+    LEAVING,
+} phase_t;
 
 /* What a put requires of the key. */
 typedef enum {
@@ -37,12 +44,12 @@ struct client_registration {
     client_lease_calls_t lease_calls;
     client_follow_t follow;
     phase_t phase;
+    bool outlasts_drain;
     bool is_held;
     bool is_paused;
     client_entry_want_t key_asked;
     client_call_t key_call;
     condition_t condition;   /* of that call */
-    bool is_denied;          /* the last such call lacked a permission */
     bool has_key;            /* the last put or read has shown the key under entry.put_lease */
     uint64_t amended_number; /* the entry's value_number after the last amendment */
     char refusal[CLIENT_REFUSAL_BYTES];
@@ -64,6 +71,7 @@ client_registration_t *client_registration_new(const client_registration_cfg_t *
     self->key = bytes_new(cfg->key.data, cfg->key.len);
     self->subscribers = bytes_new(cfg->subscribers.data, cfg->subscribers.len);
     self->drain_us = cfg->drain_us;
+    self->outlasts_drain = cfg->outlasts_drain;
     client_entry_init(&self->entry, cfg->ttl_s);
     client_lease_calls_init(&self->lease_calls, &self->entry.lease);
     client_follow_init(&self->follow, cfg->ttl_s);
@@ -160,13 +168,23 @@ void client_registration_leave(client_registration_t *self, uint64_t now_us)
     }
 }
 
+static void end_drain(client_registration_t *self, uint64_t now_us)
+{
+    if (self->outlasts_drain) {
+        self->phase = FINISHING;
+    } else {
+        client_registration_leave(self, now_us);
+    }
+}
+
 void client_registration_drain(client_registration_t *self, slice_t value, uint64_t window_us,
                                uint64_t now_us)
 {
     if (self->phase != SERVING) {
         return;
     }
-    if (self->entry.state == CLIENT_ENTRY_ABSENT || self->is_held) {
+    bool was_never_accepted = self->refusal[0] && self->entry.put_lease == 0;
+    if (self->entry.state == CLIENT_ENTRY_ABSENT || self->is_held || was_never_accepted) {
         client_registration_leave(self, now_us); /* nobody has ever heard of it */
         return;
     }
@@ -177,6 +195,12 @@ void client_registration_drain(client_registration_t *self, slice_t value, uint6
 }
 
 /* ---- the key ---- */
+
+/* Otherwise, it is a subscriber's announcement. */
+static bool is_instance(const client_registration_t *self)
+{
+    return bytes_len(self->subscribers) > 0;
+}
 
 /* PutResponse, RangeResponse, TxnResponse: header = 1, of which revision = 3. */
 static int64_t header_revision(slice_t rest)
@@ -251,7 +275,12 @@ static void on_key_done(client_call_t *call, uint64_t now_us)
 {
     client_registration_t *self = call->owner;
     client_call_refusal(call, self->refusal);
-    self->is_denied = call->code == GRPC_PERMISSION_DENIED;
+    const char *denied = api_error_text(API_PERMISSION_DENIED);
+    if (is_instance(self) && strcmp(self->refusal, denied) == 0) {
+        snprintf(self->refusal, sizeof self->refusal,
+                 "%s; registering needs permission to both read and write the instance's key",
+                 denied);
+    }
     client_entry_want_t asked = self->key_asked;
     self->key_asked = CLIENT_ENTRY_WANTS_NOTHING;
     if (call->code != GRPC_OK) {
@@ -309,13 +338,7 @@ static void write_replacement(const client_registration_t *self, condition_t con
 }
 
 /* An instance writes its value conditionally, or a flapping health check would erase an operator's request before it
- * was read. A condition needs permission to read the key, so it is dropped after a denial. */
-static bool may_have_request(const client_registration_t *self)
-{
-    bool is_instance = bytes_len(self->subscribers) > 0;
-    return is_instance && !self->is_denied;
-}
-
+ * was read. A condition needs permission to read the key, so an instance that could not see requests never appears. */
 static condition_t choose_condition(const client_registration_t *self)
 {
     if (self->phase != SERVING) {
@@ -323,11 +346,11 @@ static condition_t choose_condition(const client_registration_t *self)
     }
     bool is_known = self->has_key && self->entry.put_lease == self->entry.lease.id;
     if (client_follow_replaces(&self->follow) || is_amending(self) ||
-        (may_have_request(self) && is_known)) {
+        (is_instance(self) && is_known)) {
         return IF_UNCHANGED;
     }
     /* Another put may create the key first: an earlier one with an unknown outcome, or a retry of this one. */
-    return may_have_request(self) ? IF_OTHER_LEASE : IF_ANYTHING;
+    return is_instance(self) ? IF_OTHER_LEASE : IF_ANYTHING;
 }
 
 static void ask_key(client_registration_t *self, client_session_t *session, uint64_t now_us)
@@ -421,7 +444,7 @@ static void on_subscribers_done(client_call_t *call, uint64_t now_us)
     bool is_known = self->entry.state == CLIENT_ENTRY_THERE;
     if (self->phase == DRAINING && is_known && call->code == GRPC_OK &&
         all_have_seen(call->answer, self->entry.put_revision)) {
-        client_registration_leave(self, now_us);
+        end_drain(self, now_us);
     }
 }
 
@@ -442,8 +465,8 @@ static void ask_subscribers(client_registration_t *self, client_session_t *sessi
 
 static bool may_ask_subscribers(const client_registration_t *self)
 {
-    return self->phase == DRAINING && !self->subscribers_asked &&
-           bytes_len(self->subscribers) > 0 && self->entry.state == CLIENT_ENTRY_THERE;
+    return self->phase == DRAINING && !self->subscribers_asked && is_instance(self) &&
+           self->entry.state == CLIENT_ENTRY_THERE;
 }
 
 /* ---- time ---- */
@@ -456,7 +479,7 @@ void client_registration_step(client_registration_t *self, client_session_t *ses
     }
     client_entry_step(&self->entry, now_us);
     if (self->phase == DRAINING && now_us >= self->drain_until_us) {
-        client_registration_leave(self, now_us);
+        end_drain(self, now_us);
     }
     if (self->last_value && self->entry.state == CLIENT_ENTRY_REMOVING && self->entry.lease.id) {
         ask_last(self, session, now_us);
@@ -498,8 +521,8 @@ uint64_t client_registration_deadline(const client_registration_t *self, uint64_
 
 client_registration_state_t client_registration_state(const client_registration_t *self)
 {
-    if (self->phase == DRAINING) {
-        return CLIENT_REGISTRATION_DRAINING;
+    if (self->phase == DRAINING || self->phase == FINISHING) {
+        return self->phase == DRAINING ? CLIENT_REGISTRATION_DRAINING : CLIENT_REGISTRATION_LEAVING;
     }
     switch (is_amending(self) ? CLIENT_ENTRY_THERE : self->entry.state) {
     case CLIENT_ENTRY_ABSENT: return CLIENT_REGISTRATION_WAITING;

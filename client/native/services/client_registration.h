@@ -7,7 +7,8 @@
  * announce themselves below `subscribers` (keys whose values are decimal revisions) are known, and once each of them
  * has seen the revision of that value, nobody has to be waited for. Subscribers that do not announce themselves
  * cannot be known: as long as there is no known one, the whole window is waited. Leaving revokes the lease, which
- * removes the key. After a change of history, the instance registers again with a new lease. */
+ * removes the key. With `outlasts_drain`, that waits for client_registration_leave, and the key is kept as in a drain
+ * until then. After a change of history, the instance registers again with a new lease. */
 #pragma once
 
 #include "client/native/connection/client_session.h"
@@ -30,7 +31,8 @@ typedef struct {
     slice_t
         subscribers; /* prefix of the keys with which subscribers announce themselves; empty: there are none. Copied */
     int64_t ttl_s;
-    uint64_t drain_us; /* the window when somebody else has written that it drains */
+    uint64_t drain_us;   /* the window when somebody else has written that it drains */
+    bool outlasts_drain; /* the owner may still have jobs when the drain ends */
 } client_registration_cfg_t;
 
 client_registration_t *client_registration_new(const client_registration_cfg_t *cfg);
@@ -48,7 +50,7 @@ void client_registration_amend(client_registration_t *self, slice_t value);
 void client_registration_follow(client_registration_t *self, slice_t beginning);
 /* Nothing of what it follows is left to do up to `applied`; the last change of it was in `changed`. */
 void client_registration_applied(client_registration_t *self, int64_t applied, int64_t changed);
-/* `value` says that it is draining. After window_us at the latest it leaves. */
+/* `value` says that it is draining. After window_us at the latest, its state is LEAVING. */
 void client_registration_drain(client_registration_t *self, slice_t value, uint64_t window_us,
                                uint64_t now_us);
 /* Makes client_registration_leave write this value first, so that the history has it. Ignored once it is draining. */

@@ -30,6 +30,7 @@ enum {
     READ_GAP_US = 1000,
     LOGGED_TEXT_BYTES = 200,
     IDLE_DRAIN_US = 5000000,
+    OUTFLOW_CHECK_US = 50000,
     LOST_CHECK_US = 5000, /* libzmq does not report that a caller has disconnected */
 };
 
@@ -66,6 +67,8 @@ typedef struct serving {
     uint64_t idle_us;    /* when to check whether a draining worker is still needed */
     uint64_t lost_us;    /* when the host was first seen to have lost its process */
     uint64_t callers_us; /* when to check whether such a worker still has callers */
+    uint64_t leave_us;   /* when to check whether the last replies have been sent */
+    bool has_left;       /* they have, and the instance is deregistering */
     bool is_stopping;    /* no further job starts */
 } serving_t;
 
@@ -128,6 +131,23 @@ static void stop(serving_t *self)
     client_signal(self->leader_fd);
 }
 
+/* The instance stays listed after its drain until its last reply is sent, so that operators see its jobs. The socket
+ * stays open beyond that, because pools send until they learn of the deregistration. */
+static void check_leave(serving_t *self, uint64_t now_us)
+{
+    bool is_idle = STAILQ_EMPTY(&self->core.queue) && self->core.running == 0;
+    self->leave_us = is_idle ? earlier(self->leave_us, now_us) : DEADLINE_NONE;
+    if (!STAILQ_EMPTY(&self->core.queue) && client_worker_gives_up(self->worker)) {
+        stop(self);
+    } else if (now_us >= self->leave_us) {
+        self->has_left = !client_outflow_is_moving(&self->outflow, self->socket.router, now_us);
+        self->leave_us = now_us + OUTFLOW_CHECK_US;
+        if (self->has_left) {
+            client_service_leave(quoral_worker_service(self->worker));
+        }
+    }
+}
+
 /* After the deregistration, plain callers are served until they fall silent, for one more drain window. */
 static void check_end(serving_t *self, uint64_t now_us)
 {
@@ -184,6 +204,23 @@ static void check_lost(serving_t *self, uint64_t now_us)
     }
 }
 
+static void follow_drain(serving_t *self, quoral_service_state_t state, uint64_t now_us)
+{
+    if (state == QUORAL_SERVICE_DRAINING) {
+        check_idle(self, now_us);
+    } else {
+        self->idle_us = DEADLINE_NONE;
+    }
+    if (state == QUORAL_SERVICE_LEAVING && !self->has_left && !self->is_stopping) {
+        check_leave(self, now_us);
+    } else {
+        self->leave_us = DEADLINE_NONE;
+    }
+    if (state == QUORAL_SERVICE_GONE && !self->is_stopping) {
+        check_end(self, now_us);
+    }
+}
+
 /* Finding the socket empty costs system calls, so an only handler starts its job at once if it was empty recently. */
 static void read_input(serving_t *self, uint64_t now_us)
 {
@@ -210,22 +247,16 @@ static void read_input(serving_t *self, uint64_t now_us)
         }
         client_serve_receive(&self->core, &job, self->empty_us, now_us);
     }
-    if (state == QUORAL_SERVICE_DRAINING) {
-        check_idle(self, now_us);
-    } else {
-        self->idle_us = DEADLINE_NONE;
-    }
     if (self->socket.error) {
         stop(self);
-    } else if (state == QUORAL_SERVICE_GONE && !self->is_stopping) {
-        check_end(self, now_us);
     }
+    follow_drain(self, state, now_us);
 }
 
 static void step(serving_t *self, uint64_t now_us)
 {
     self->due_us = earlier(earlier(client_serve_step(&self->core, now_us), self->callers_us),
-                           earlier(self->quiet_us, self->idle_us));
+                           earlier(earlier(self->quiet_us, self->leave_us), self->idle_us));
 }
 
 /* Returns from when the standby thread must watch the socket. */
@@ -581,6 +612,7 @@ bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t
                         .due_us = DEADLINE_NONE,
                         .timer_us = DEADLINE_NONE,
                         .idle_us = DEADLINE_NONE,
+                        .leave_us = DEADLINE_NONE,
                         .lost_us = DEADLINE_NONE,
                         .callers_us = DEADLINE_NONE,
                         .quiet_us = DEADLINE_NONE};

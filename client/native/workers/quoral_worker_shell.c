@@ -45,7 +45,8 @@ struct quoral_worker {
     uint32_t drain_ms;
     int widen_fd; /* borrowed */
     int gone_fd;
-    atomic_ullong gone_us; /* when the instance deregistered, or 0 */
+    atomic_bool is_gone;
+    atomic_ullong drained_us; /* when its drain ended, and later when it deregistered */
 
     client_signal_listener_t listener; /* unused if its `arg` is NULL */
     uint64_t signal_check_us;          /* only for the client's thread */
@@ -70,8 +71,11 @@ static bool is_ready(void *arg)
 static void on_state(void *arg, quoral_service_t *service, quoral_service_state_t state)
 {
     quoral_worker_t *self = arg;
+    if (state >= QUORAL_SERVICE_LEAVING) {
+        self->drained_us = client_now_us();
+    }
     if (state == QUORAL_SERVICE_GONE) {
-        self->gone_us = client_now_us();
+        self->is_gone = true;
         client_signal(self->gone_fd);
     }
     if (self->callbacks.on_state) { /* last, because it may destroy the worker */
@@ -164,10 +168,10 @@ static void on_signal(void *arg)
 
 bool client_worker_gives_up(quoral_worker_t *self)
 {
-    bool is_overdue = client_now_us() - self->gone_us > (uint64_t)self->drain_ms * US_PER_MS;
+    bool is_overdue = client_now_us() >= self->drained_us + (uint64_t)self->drain_ms * US_PER_MS;
     if (is_overdue) {
         client_borrowed_log(self->client,
-                            "instance %s stops with unread messages, %u ms after it deregistered; "
+                            "instance %s stops with unread messages, %u ms after its drain ended; "
                             "raise drain_ms if it needs more time",
                             quoral_service_instance(self->service), self->drain_ms);
     }
@@ -179,7 +183,7 @@ bool quoral_worker_is_running(quoral_worker_t *self)
     if (!self || client_is_inherited(self->client) || self->is_finished) {
         return false;
     }
-    if (self->gone_us == 0) {
+    if (!self->is_gone) {
         return true;
     }
     bool has_input = self->quiet_ms && client_borrowed_has_input(self->socket, self->quiet_ms) > 0;
@@ -383,6 +387,7 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
         .is_open = traits->is_open || (is_unprotected && client->has_keys),
         .reads_headers = traits->reads_headers,
         .serves_http = traits->serves_http,
+        .outlasts_drain = !traits->is_own_socket,
         .has_stats = traits->monitor != NULL,
         .refresh = refresh};
     if (receives) {

@@ -12,7 +12,9 @@ enum { CLIENT_WORKER_LINGER_MS = 5000 };
 typedef struct {
     const char *curve_key; /* may be NULL */
     bool is_open, reads_headers, serves_http;
-    bool is_own_socket; /* the application runs the socket, so the library checks no callers */
+    /* The application runs the socket, so the library checks no callers, and cannot see its jobs. Any other worker stays
+     * listed after its drain, until client_service_leave. */
+    bool is_own_socket;
     client_monitor_t *monitor; /* has its statistics, and must outlive the worker; may be NULL */
     /* It is unsecured, so it may stay on loopback. `widen_fd` is then signaled when client_worker_widen is due. */
     bool may_confine;
@@ -28,6 +30,6 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, void *socket,
 bool client_worker_widen(quoral_worker_t *self);
 /* Records the result of a job, on one thread at a time. */
 void client_worker_note_result(quoral_worker_t *self, quoral_code_t code);
-/* Call this if there is input after the deregistration. Returns true, and logs that, if another drain window has
+/* Call this if there is input after the drain. Returns true, and logs that, if another drain window has
  * passed, because callers that do not follow the service may never stop. */
 bool client_worker_gives_up(quoral_worker_t *self);

@@ -104,6 +104,30 @@ def test_the_grpc_resolver_of_etcd_finds_our_instances(go, build, new_member):
         wait_until("a call reaches " + address, lambda: caller.say("\n") or caller.expect(r"^(.+)\n")[1] == address)
 
 
+def test_the_grpc_resolver_of_etcd_calls_only_ready_instances(go, build, new_member):
+    member = new_member(zeromq=True)
+    service = [build.ctl, "--native-endpoints=" + member.native, "service"]
+    caller = Program(go, "resolve", member.url, "etcd:////services/resize")
+    a, b = (Program(go, "serve").expect(r"^(\S+:\d+)\n")[1] for _ in "ab")
+
+    def wait_for_callees(*addresses):
+        def calls():
+            caller.say("\n" * 20)
+            return {caller.expect(r"^(.+)\n")[1] for _ in range(20)}
+
+        wait_until("the calls reach %s" % (addresses,), lambda: calls() == set(addresses))
+
+    for name, address in ("a", a), ("b", b):
+        Program(*service, "register", "--name=resize", "--instance=" + name, "--addr=" + address, "--ttl=4",
+                "--drain=1h")
+    wait_for_callees(a, b)
+    wait_until("a is paused", lambda: Program(*service, "pause", "resize", "a").wait() == 0)
+    wait_for_callees(b)
+    wait_until("b drains", lambda: Program(*service, "drain", "resize", "b").wait() == 0)
+    wait_until("a has resumed", lambda: Program(*service, "resume", "resize", "a").wait() == 0)
+    wait_for_callees(a)
+
+
 def test_the_setting_applies_at_once_and_survives_a_restart_after_compaction(registry):
     dig, client = registry.dig, registry.client
     put_kratos(registry, "web", "k1", "127.0.2.1", "v1.2")

@@ -341,9 +341,12 @@ def test_a_job_outlasts_the_drain_window(world, url):
     slow = send(url, "print('busy') or input()")
     worker.expect("busy")
     worker.signal(signal.SIGTERM)
-    worker.expect(" gone$")
+    worker.expect(" leaving$")
+    listed, = world.service_json("stats", "web")
+    assert (listed["status"], listed["stats"]["busy"]) == ("draining", 1) and " gone\n" not in worker.read()
     worker.say("finished\n")
     assert receive(slow) == "finished"
+    worker.expect(" gone$")
     assert worker.wait() == 128 + signal.SIGTERM
 
 

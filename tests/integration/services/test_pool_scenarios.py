@@ -207,6 +207,27 @@ def test_sigterm_during_a_job_finishes_it_and_hands_back_the_backlog(service):
     assert sorted(successor.started()) == sorted(JOBS)
 
 
+@scenario(also_in_ci=[("c", "asyncio")])
+def test_a_worker_stays_listed_until_its_last_reply(service):
+    leaving, caller, fallback = service.worker(drain=1, ttl=6), service.caller(), 8
+    caller.send("hold")
+    leaving.wait_for_start("hold")
+    dealer = plain_caller(zmq.DEALER, leaving)
+    header = REQUEST.pack(b"QRP1", 0, fallback, 16, 1, 0, len(service.name)) + service.name.encode()
+    leaving.terminate()
+
+    def is_closed():
+        dealer.send_multipart([header, b"", b"expired"])
+        return REPLY.unpack(dealer.recv_multipart()[0])[1:3] == (REJECTED, 0)
+
+    wait_until("the drain window has ended", is_closed)
+    service.world.ctl("del", leaving.key)  # so that the next line cannot see a key that is about to be deleted
+    assert wait_until("it is listed again", leaving.registration)["state"] == "draining"
+    leaving.release()
+    assert caller.receive() == ["ok hold"]
+    assert leaving.program.wait() == 0 and not leaving.registration()
+
+
 @scenario()
 def test_an_only_worker_runs_the_backlog_before_it_leaves(service):
     caller, leaving = drain_with_backlog(service)

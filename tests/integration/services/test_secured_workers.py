@@ -101,6 +101,18 @@ def wait_for_result(caller, text, **options):
     wait_until("a result has %r" % text, lambda: text in caller.request("hello", **options), interval=0.1)
 
 
+@scenario(callers=SOCKET)
+def test_registering_needs_permission_to_read(service):
+    user, members = service.user("--read", "/other/"), service.members
+    permit = ("role", "grant-permission", user, "--prefix")
+    members.administer(*permit, "write", "/services/%s/" % service.name)
+    worker = service.open_worker(user)
+    worker.program.expect("is refused: etcdserver: permission denied; registering needs permission to both read and")
+    assert not worker.registration()
+    members.administer(*permit, "readwrite", "/services/%s/" % service.name)
+    registered(worker)
+
+
 @scenario(also_in_ci=[("c", "asyncio")])
 def test_callers_are_served_as_their_users_until_they_are_revoked(service):
     worker, caller = service.secured_worker(), service.caller()

@@ -43,6 +43,7 @@ class Extras(NamedTuple):
     host: str = ""
     started_ms: int = 0
     reads_headers: bool = False
+    outlasts_drain: bool = False  # it stays listed in the state LEAVING, until it has sent its last reply
     # The instance writes its key only after this has returned true. It is asked once the instance has its lease.
     may_register: Optional[Callable[[float], Tuple[bool, float]]] = None
 
@@ -75,7 +76,7 @@ def write(value: Value, follows: Tuple[List[str], List[str]] = ([], []), is_paus
         members["curve_key"] = value.curve_key
     members.update((name, field) for name, field in fields.items() if field)
     dialed = _host_and_port(value.address)
-    if dialed:
+    if dialed and members["state"] == "ready" and value.weight:  # the resolver reads nothing else
         members["Addr"] = dialed
     members.update((name, keys) for name, keys in zip(("follows", "follows_keys"), follows) if keys)
     return json.dumps(members, separators=(",", ":"), ensure_ascii=False).encode()

@@ -3,7 +3,8 @@
 While the instance serves, Entry keeps it registered. Draining starts by writing a value with the state "draining".
 Announced subscribers have keys under `subscribers`, whose values are the decimal revisions that they have seen.
 Draining ends once all of them have seen that write; if there are none, it lasts for the whole window. Leaving revokes
-the lease, which deletes the key. After a change of history, the instance registers again with a new lease.
+the lease, which deletes the key. With `outlasts_drain`, that waits for `leave`, and the key is kept as in a drain until
+then. After a change of history, the instance registers again with a new lease.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import math
 from typing import List, Optional
 
 from . import _entry, _instance, _native, _pb, _wire
-from ._call import Call
+from ._call import DENIED_TEXT, Call
 from ._entry import Entry, EntryState
 from ._follow import Follow
 from ._session import Session
@@ -23,7 +24,8 @@ from .model import KeyValue
 REQUEST_TIMEOUT = 5.0
 SUBSCRIBERS_PAUSE = 0.2  # seconds between two polls of the subscribers
 SUBSCRIBERS_MAX = 10000  # with this many subscribers or more, draining lasts for the whole window
-SERVING, DRAINING, LEAVING = range(3)
+SERVING, DRAINING, FINISHING, LEAVING = range(4)
+DENIED_EXPLAINED = DENIED_TEXT + "; registering needs permission to both read and write the instance's key"
 
 
 class ServiceState(enum.IntEnum):
@@ -31,8 +33,8 @@ class ServiceState(enum.IntEnum):
 
     WAITING: not ready yet, so not registered. PENDING: registering, or registering again after the key was lost.
     REGISTERED: visible to clients. TAKEN: another process has registered under the same instance name; this one
-    registers again when that key is gone. DRAINING: no longer chosen by clients. LEAVING: deregistering. GONE:
-    deregistered.
+    registers again when that key is gone. DRAINING: no longer chosen by clients. LEAVING: deregistering, which a
+    worker of `serve` does after its last reply. GONE: deregistered.
     """
 
     WAITING = 0
@@ -51,11 +53,11 @@ class Registration:
         self.key, self.subscribers, self.drain_window = key, subscribers, drain
         self.entry, self.follow = Entry(ttl), Follow(ttl)
         self.phase = SERVING
+        self.outlasts_drain = False  # the owner may still have jobs when the drain ends
         self.is_held = False  # it gets its lease, but does not write its key; only before the first step
         self.is_paused = False  # by an operator; when it changes, the owner amends the value before the next step
         self.key_call: Optional[Call] = None
         self._refusal = ""
-        self._is_denied = False  # the last request for the key lacked a permission
         self._has_key = False  # the last put or read has shown the key under the entry's put_lease
         self._amended_number = 0  # the entry's value_number after the last amendment
         self.drain_until = self.subscribers_at = 0.0
@@ -90,11 +92,17 @@ class Registration:
             self.phase = LEAVING
             self.entry.remove(now)
 
+    def _end_drain(self, now: float) -> None:
+        if self.outlasts_drain:
+            self.phase = FINISHING
+        else:
+            self.leave(now)
+
     def drain(self, value: bytes, window: float, now: float) -> None:
-        """Writes `value`, which has the state "draining", and leaves after `window` seconds at the latest."""
+        """Writes `value`, which has the state "draining", and is LEAVING after `window` seconds at the latest."""
         if self.phase != SERVING:
             return
-        if self.entry.state == EntryState.ABSENT or self.is_held:
+        if self.entry.state == EntryState.ABSENT or self.is_held or (self._refusal and not self.entry.put_lease):
             self.leave(now)  # it was never registered
             return
         self.phase, self.drain_until, self.subscribers_at = DRAINING, now + window, now
@@ -102,25 +110,21 @@ class Registration:
 
     # ---- the key ----
 
-    def _may_have_request(self) -> bool:
-        """An instance writes its value conditionally, or a flapping health check would erase an operator's request.
-
-        A condition needs permission to read the key, so it is dropped after a denial.
-        """
-        is_instance = bool(self.subscribers)
-        return is_instance and not self._is_denied
-
     def _condition(self) -> bytes:
-        """Returns the comparison on which the next put depends, or b""."""
-        entry = self.entry
+        """Returns the comparison on which the next put depends, or b"".
+
+        An instance writes its value conditionally, or a flapping health check would erase an operator's request. A
+        condition needs permission to read the key, so an instance that could not see requests never appears.
+        """
+        entry, is_instance = self.entry, bool(self.subscribers)
         if self.phase != SERVING:
             return b""
         is_known = self._has_key and entry.put_lease == entry.lease.id
-        if self.follow.replaces or self._is_amending() or (self._may_have_request() and is_known):
+        if self.follow.replaces or self._is_amending() or (is_instance and is_known):
             return (_wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_MOD)
                     + _wire.delimited(_pb.COMPARE_KEY, self.key)
                     + _wire.number(_pb.COMPARE_MOD_REVISION, entry.put_revision))
-        if self._may_have_request():
+        if is_instance:
             # Another put may create the key first: an earlier one with an unknown outcome, or a retry of this one.
             return (_wire.number(_pb.COMPARE_RESULT, _pb.COMPARE_RESULT_NOT_EQUAL)
                     + _wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_LEASE)
@@ -148,7 +152,8 @@ class Registration:
 
         def on_done(call: Call, now: float) -> None:
             self.key_call, self._refusal = None, call.refusal
-            self._is_denied = call.code == Code.PERMISSION_DENIED
+            if self.subscribers and self._refusal == DENIED_TEXT:
+                self._refusal = DENIED_EXPLAINED
             try:
                 read = _wire.Message(call.answer)
                 # All three responses have the same field number for their header.
@@ -230,7 +235,7 @@ class Registration:
         revisions = [int(text) if text.isdigit() and len(text) <= 18 else 0 for text in seen]
         if (self.phase == DRAINING and self.entry.state == EntryState.THERE and not call.error
                 and 0 < len(revisions) < SUBSCRIBERS_MAX and min(revisions) >= self.entry.put_revision):
-            self.leave(now)
+            self._end_drain(now)
 
     # ---- timers ----
 
@@ -239,7 +244,7 @@ class Registration:
             session.cancel(self.key_call, now)
         self.entry.step(now)
         if self.phase == DRAINING and now >= self.drain_until:
-            self.leave(now)
+            self._end_drain(now)
         if self.entry.state != EntryState.ABSENT:
             self.entry.lease.send_due(session, now)
         if self.is_held:
@@ -270,8 +275,8 @@ class Registration:
 
     @property
     def state(self) -> ServiceState:
-        if self.phase == DRAINING:
-            return ServiceState.DRAINING
+        if self.phase in (DRAINING, FINISHING):
+            return ServiceState.DRAINING if self.phase == DRAINING else ServiceState.LEAVING
         state = self.entry.state  # read once, because the client's thread may be changing it
         if state == EntryState.THERE or self._is_amending():
             return ServiceState.REGISTERED if self.follow.is_caught_up else ServiceState.PENDING

@@ -46,7 +46,7 @@ BURST = 1024  # messages to receive between two jobs, so that a flood cannot kee
 # A ROUTER drops messages beyond this limit. Each request can cause a reply and an invitation, and libzmq counts up to
 # half of the limit as queued after it has been sent.
 SEND_QUEUE = 5 * IN_FLIGHT_MAX
-DRAINING, GONE = ServiceState.DRAINING, ServiceState.GONE
+DRAINING, LEAVING, GONE = ServiceState.DRAINING, ServiceState.LEAVING, ServiceState.GONE
 Outcome = Tuple[int, List[bytes]]  # 0 and the reply, or an error code and its message
 NO_JOB = Job((), [], 0.0)
 current_job = contextvars.ContextVar("quoral_job", default=NO_JOB)
@@ -145,6 +145,7 @@ class Server:
         self._exchange_at = self._check_at = 0.0
         self._has_chosen_window = False
         self._idle_at = math.inf  # when to check whether a draining worker is still needed
+        self._leave_at = 0.0  # when to check whether the last replies have been sent; infinite once they have
         self._outflow, self._quiet_at = Outflow(), math.inf  # when a deregistered, idle worker stops
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self.socket: zmq.Socket[bytes] = self._context.socket(zmq.ROUTER)
@@ -164,6 +165,7 @@ class Server:
     def protect(self, engine: Engine, secure: Optional[bool]) -> Extras:
         """Applies the option `secure` before the socket is bound. Returns what the worker adds to its registration."""
         self.core.failing.wake = engine.wake
+        extras = Extras(is_failing=self._is_failing, has_stats=True, reads_headers=True, outlasts_drain=True)
         # Only a credentials file proves that the cluster runs with --secret. Other keys may be the operator's own.
         has_file = bool(engine.rotation.credentials().path)
         if not is_secure(secure, self._has_secret_key, has_file):
@@ -171,13 +173,13 @@ class Server:
             if is_open and not has_file:  # with a file, the user has asked for an open worker
                 logger.warning("the worker of %s accepts any caller; to secure it, use a credentials file instead of "
                                "CURVE keys", self._name)
-            return Extras(is_open=is_open, is_failing=self._is_failing, has_stats=True, reads_headers=True)
+            return extras._replace(is_open=is_open)
         if self._has_secret_key:
             raise refuse("secure cannot be combined with secret_key or allowed_keys")
         require_credentials(engine)
         self._guard = Guard(engine, self._name, self.socket)
         self.core.user_of = self._guard.user_of
-        return Extras(self._guard.public_key, is_failing=self._is_failing, has_stats=True, reads_headers=True)
+        return extras._replace(curve_key=self._guard.public_key)
 
     def new_binding(self, engine: Engine, bind: Optional[str], address: Optional[str], secret_key: Key) -> Binding:
         """Call this after `protect`, because an unsecured worker may stay on loopback."""
@@ -233,8 +235,8 @@ class Server:
     def is_over(self) -> bool:
         return self.is_stopping and not self.core.running
 
-    def _begin_turn(self, has_waited: bool, now: float) -> bool:
-        """Follows the registration, and returns whether it still exists.
+    def _begin_turn(self, has_waited: bool, now: float) -> ServiceState:
+        """Follows the registration, and returns its state.
 
         `has_waited` means that the thread was waiting for input, so that any input is new. A wait that ends late proves
         nothing, since another thread may have held the GIL.
@@ -253,7 +255,7 @@ class Server:
         if self._guard and self._guard.failure:
             self.is_stopping = True
             self.core.drain(True)
-        return state < GONE
+        return state
 
     def next_job(self, wait: Callable[[float], None]) -> Optional[Job]:
         """Does the I/O for an only handler until it has a job, or returns None at the end.
@@ -300,7 +302,7 @@ class Server:
         """Sends and receives all that it can. Returns when to call it again, unless `fd` becomes readable first."""
         self._send_output()
         core, socket, now = self.core, self.socket, clock()
-        is_registered = self._begin_turn(has_waited, now)
+        state = self._begin_turn(has_waited, now)
         until = now
         for turn in range(BURST):
             if core.output:
@@ -315,7 +317,9 @@ class Server:
             if not core.output:
                 until = min(due, now + TICK)
                 break
-        if not is_registered and not self.is_stopping:
+        if state == LEAVING and not self.is_stopping and now >= self._leave_at:
+            self._check_leave(now)
+        elif state == GONE and not self.is_stopping:
             self._check_end(now)
         return until
 
@@ -339,12 +343,30 @@ class Server:
                 logger.info("the worker of %s has no callers, and ends its drain early", self._name)
                 self._worker.service._engine.post(self._worker.service._leave)
 
+    def _check_leave(self, now: float) -> None:
+        """The instance stays listed after its drain until its last reply is sent, so that operators see its jobs.
+
+        The socket stays open beyond that, because pools send until they learn of the deregistration.
+        """
+        if self.core.queue:
+            self._check_overtime()
+        elif self.core.running or self.core.output:
+            return
+        elif self._outflow.is_moving(self.socket.getsockopt_string(zmq.LAST_ENDPOINT), now):
+            self._leave_at = now + TICK
+        else:
+            self._leave_at, self._worker._give_up_at = math.inf, None
+            self._worker.service._engine.post(self._worker.service._leave)
+
+    def _check_overtime(self) -> None:
+        self.is_stopping = self.core.running < self.core.concurrency and not self._worker._may_receive()
+
     def _check_end(self, now: float) -> None:
         """After the deregistration, plain callers are served until they fall silent, for one more drain window."""
         quiet = self._worker._quiet_ms / 1000
         self._quiet_at = math.inf if self.core.running else min(self._quiet_at, now + quiet)
         if self.core.queue or now < self._active_at + quiet:
-            self.is_stopping = self.core.running < self.core.concurrency and not self._worker._may_receive()
+            self._check_overtime()
         elif now >= self._quiet_at:
             self._quiet_at = now + quiet
             self.is_stopping = not self._outflow.is_moving(self.socket.getsockopt_string(zmq.LAST_ENDPOINT), now)

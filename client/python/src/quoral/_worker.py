@@ -123,11 +123,11 @@ class Worker(Scoped):
         return state
 
     def _may_receive(self) -> bool:
-        """Called when input arrives after the deregistration. A client that ignores it must not keep us running."""
+        """Called when input arrives after the drain. A client that ignores it must not keep us running."""
         if self._give_up_at is None:
             self._give_up_at = clock() + max(self._window, OVERTIME_MIN)
         elif clock() >= self._give_up_at:
-            logger.warning("instance %s of %s stops with unread messages, a whole drain window after it deregistered",
+            logger.warning("instance %s of %s stops with unread messages, a whole drain window after its drain ended",
                            self.service.instance, self.service.name)
             return False
         return True

@@ -444,7 +444,8 @@ class Client(Scoped):
         members' advertised URLs are loopback.
 
         The other options are those of `Client.bind`, except `applies_itself`. Unless you pass `drain`, a drain ends
-        after five seconds without a job, if no caller is connected.
+        after five seconds without a job, if no caller is connected. The instance stays listed as draining until its
+        last reply is sent.
         """
         self._engine.check_wait()
         if options.get("applies_itself"):

@@ -139,6 +139,7 @@ class Service(Part):
         self._registration = Registration(_instance.prefix(name) + self.instance.encode(),
                                           _checks.whole("ttl", ttl, 1, TTL_MAX), _instance.subscribers(name),
                                           _checks.seconds("drain", drain))
+        self._registration.outlasts_drain = _extras.outlasts_drain
         self._registration.is_held = _extras.may_register is not None
         if self._follows:  # register as unready until the followed keys are applied
             self._registration.follow.initial_value = self._encode(self._value)
@@ -355,8 +356,9 @@ def check_value(address: str, metadata: Mapping[str, str], weight: int, suspect:
     if suspect is not None:
         seconds = _checks.seconds("suspect", suspect, 0, _instance.SUSPECT_MS_MAX / 1000)
         value = value._replace(suspect_ms=int(seconds * 1000), has_suspect_ms=True)
-    longest = _instance.write(value, keys, is_paused=True, **extras.fields())
-    if len(longest) + REQUEST_BYTES_MAX + (REFRESH_BYTES_MAX if extras.address else 0) > _instance.BYTES_MAX:
+    longest = max(len(_instance.write(value._replace(state="ready"), keys, is_paused, **extras.fields()))
+                  for is_paused in (False, True))  # only one of them has "Addr"
+    if longest + REQUEST_BYTES_MAX + (REFRESH_BYTES_MAX if extras.address else 0) > _instance.BYTES_MAX:
         raise refuse("the instance's JSON value exceeds %d bytes" % _instance.BYTES_MAX)
     return value
 

@@ -164,7 +164,7 @@ TEST(an_address_with_a_host_and_a_port_is_repeated_for_the_grpc_resolver)
         {"ipc:///run/a:1", NULL},       {"http://h/a:1", NULL},         {"tcp://*:5555", NULL},
         {"http://u:p@h:80", NULL},      {"h:65536", NULL},              {"h:1\n", NULL}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        instance_t instance = {.address = xstrdup(cases[i][0])};
+        instance_t instance = {.address = xstrdup(cases[i][0]), .weight = 1};
         instance_t seen;
         buf_t text = {0};
         instance_write(&text, &instance);
@@ -173,6 +173,37 @@ TEST(an_address_with_a_host_and_a_port_is_repeated_for_the_grpc_resolver)
         instance_deinit(&seen);
         instance_deinit(&instance);
         buf_deinit(&text);
+    }
+}
+
+static bool has_resolver_address(buf_t *text)
+{
+    bool has_it = memmem(text->data, text->len, "Addr", 4) != NULL;
+    instance_t seen;
+    assert_int_equal(instance_read(buf_slice(text), &seen), 0);
+    assert_string_equal(seen.address, "h:1");
+    instance_deinit(&seen);
+    buf_deinit(text);
+    return has_it;
+}
+
+TEST(only_an_instance_that_takes_work_has_an_address_for_the_grpc_resolver)
+{
+    char address[] = "h:1";
+    const instance_t cases[] = {{.address = address, .weight = 1},
+                                {.address = address, .weight = 1, .state = INSTANCE_UNREADY},
+                                {.address = address, .weight = 1, .state = INSTANCE_DRAINING},
+                                {.address = address, .weight = 1, .is_paused = true},
+                                {.address = address}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        buf_t text = {0};
+        instance_write(&text, &cases[i]);
+        assert_int_equal(has_resolver_address(&text), i == 0);
+    }
+    for (instance_request_t request = INSTANCE_REQUEST_DRAIN; request <= INSTANCE_REQUEST_RESUME; request++) {
+        buf_t text = {0};
+        assert_int_equal(instance_rewrite(&text, slice_str("{\"address\":\"h:1\",\"Addr\":\"h:1\"}"), request), 0);
+        assert_int_equal(has_resolver_address(&text), request == INSTANCE_REQUEST_RESUME);
     }
 }
 

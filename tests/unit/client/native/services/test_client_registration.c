@@ -227,7 +227,7 @@ static void serve(rig_t *rig, const native_message_t *got, slice_t body)
     } else if (slice_equal(method, slice_str("etcdserverpb.Lease/LeaseRevoke"))) {
         revoke(rig, call);
     } else if (rig->is_write_only && (is_txn || is_range)) {
-        say(rig, NATIVE_DONE, call, GRPC_PERMISSION_DENIED, slice_str("permission denied"));
+        say(rig, NATIVE_DONE, call, GRPC_PERMISSION_DENIED, slice_str("etcdserver: permission denied"));
     } else if (rig->holds_write && (is_txn || is_put)) {
         rig->holds_write = false;
         rig->held_is_txn = is_txn;
@@ -567,22 +567,40 @@ TEST(a_first_put_that_arrives_late_erases_no_drain_request)
     end(&rig);
 }
 
-TEST(a_new_instance_takes_over_the_key_with_one_write_even_without_permission_to_read)
+static rig_t refused_rig(void)
 {
-    for (int is_write_only = 0; is_write_only < 2; is_write_only++) {
-        rig_t rig = new_rig();
-        rig.is_write_only = is_write_only;
-        snprintf(rig.value, sizeof rig.value, "another's");
-        rig.key_lease = 4711;
-        client_registration_set(rig.registration, slice_str("ready"));
-        run(&rig, CLIENT_RETRY_FIRST_US);
-        assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
-        assert_string_equal(client_registration_refusal(rig.registration), "");
-        run(&rig, TTL_S * 1000000);
-        assert_int_equal(rig.key_lease, rig.lease);
-        assert_int_equal(rig.puts, 1);
-        end(&rig);
-    }
+    rig_t rig = new_rig();
+    rig.is_write_only = true;
+    snprintf(rig.value, sizeof rig.value, "another's");
+    rig.key_lease = 4711;
+    client_registration_set(rig.registration, slice_str("ready"));
+    run(&rig, TTL_S * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PENDING);
+    assert_non_null(strstr(client_registration_refusal(rig.registration), "read and write the instance's key"));
+    return rig;
+}
+
+TEST(a_new_instance_takes_over_the_key_with_one_write_once_it_may_read)
+{
+    rig_t rig = refused_rig();
+    assert_int_equal(rig.puts, 0);
+    rig.is_write_only = false;
+    run(&rig, TTL_S * 1000000);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    assert_string_equal(client_registration_refusal(rig.registration), "");
+    assert_int_equal(rig.key_lease, rig.lease);
+    assert_int_equal(rig.puts, 1);
+    end(&rig);
+}
+
+TEST(a_refused_instance_does_not_appear_by_draining)
+{
+    rig_t rig = refused_rig();
+    client_registration_drain(rig.registration, slice_str("draining"), 1000000, rig.now_us);
+    settle(&rig);
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+    assert_int_equal(rig.puts, 0);
+    end(&rig);
 }
 
 TEST(a_drain_request_is_not_written_a_second_time)
