@@ -5,12 +5,12 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
-#include "client/native/client_log_shell.h"
+#include "client/native/api/client_log_shell.h"
 
 typedef struct {
     int fd;
     int warnings_fd;
-} descriptors_t;
+} output_fds_t;
 
 typedef struct {
     client_log_t *log;
@@ -19,13 +19,13 @@ typedef struct {
 
 static int write_text(void *arg, slice_t text)
 {
-    return client_log_write_fd(((const descriptors_t *)arg)->fd, text);
+    return client_log_write_fd(((const output_fds_t *)arg)->fd, text);
 }
 
 static void report_loss(void *arg, size_t messages)
 {
     char *line = xasprintf("Warning: " CLIENT_LOG_LOSS_FORMAT "\n", messages);
-    (void)client_log_write_fd(((const descriptors_t *)arg)->warnings_fd, slice_str(line));
+    (void)client_log_write_fd(((const output_fds_t *)arg)->warnings_fd, slice_str(line));
     free(line);
 }
 
@@ -56,7 +56,7 @@ static int on_close(void *cookie)
 /* Returns `file` itself if it has no descriptor, because it is then in memory or already queued. */
 static FILE *open_queued(FILE *file, bool is_result, int warnings_fd)
 {
-    descriptors_t descriptors = {fileno(file), warnings_fd};
+    output_fds_t descriptors = {fileno(file), warnings_fd};
     if (descriptors.fd < 0) {
         return file;
     }

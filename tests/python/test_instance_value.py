@@ -18,8 +18,8 @@ class InstanceValueTest(unittest.TestCase):
 
     def test_only_an_instance_that_takes_work_has_an_address_for_the_grpc_resolver(self):
         ready = _instance.Value("h:1", {})
-        for text in (_instance.write(ready._replace(state="unready")), _instance.write(ready._replace(state="draining")),
-                     _instance.write(ready, is_paused=True), _instance.write(ready._replace(weight=0))):
+        for text in (_instance.write(ready._replace(state="unready")), _instance.write(ready, is_paused=True),
+                     _instance.write(ready._replace(state="draining")), _instance.write(ready._replace(weight=0))):
             self.assertNotIn("Addr", json.loads(text))
             self.assertEqual(_instance.read(text).address, "h:1")
 

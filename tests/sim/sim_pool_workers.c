@@ -235,7 +235,7 @@ static void finish_job(pool_worker_t *self, pool_handler_t *handler, uint64_t no
     }
 }
 
-/* It follows `check_leave` in quoral_serve_shell.c. */
+/* It follows `check_leave` in client_drain_shell.c. */
 static void leave_if_idle(pool_worker_t *self, uint64_t now_us)
 {
     if (client_registration_state(self->run.registration) == CLIENT_REGISTRATION_LEAVING &&
@@ -246,7 +246,7 @@ static void leave_if_idle(pool_worker_t *self, uint64_t now_us)
     }
 }
 
-/* It follows `check_end` in quoral_serve_shell.c, which waits for a backlog. A refusal is too small to be one. */
+/* It follows `check_end` in client_drain_shell.c, which waits for a backlog. A refusal is too small to be one. */
 static bool has_drained(pool_worker_t *self, uint64_t now_us)
 {
     bool is_idle = client_registration_state(self->run.registration) == CLIENT_REGISTRATION_LEFT &&

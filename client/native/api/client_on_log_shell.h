@@ -2,7 +2,7 @@
  * pure; embedded in the client. */
 #pragma once
 
-#include "client/native/client_log_shell.h"
+#include "client/native/api/client_log_shell.h"
 #include "client/quoral.h"
 
 typedef struct {

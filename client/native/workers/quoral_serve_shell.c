@@ -18,6 +18,7 @@
 #include "client/native/api/client_shell.h"
 #include "client/native/client_thread_shell.h"
 #include "client/native/sockets/client_borrowed_shell.h"
+#include "client/native/workers/client_drain_shell.h"
 #include "client/native/workers/client_guard_shell.h"
 #include "client/native/workers/client_outflow_shell.h"
 #include "client/native/workers/client_serve_socket_shell.h"
@@ -29,8 +30,6 @@ enum {
     READ_BURST = 1024, /* messages between two jobs, so that a flood cannot starve the handlers */
     READ_GAP_US = 1000,
     LOGGED_TEXT_BYTES = 200,
-    IDLE_DRAIN_US = 5000000,
-    OUTFLOW_CHECK_US = 50000,
     LOST_CHECK_US = 5000, /* libzmq does not report that a caller has disconnected */
 };
 
@@ -54,7 +53,7 @@ typedef struct serving {
     client_serve_t core;
     client_monitor_t *monitor;
     client_serve_socket_t socket;
-    client_outflow_t outflow;
+    client_drain_t drain;
     bool is_muted; /* the current reply is discarded */
     bool has_leader;
     size_t followers_n;
@@ -63,12 +62,8 @@ typedef struct serving {
     uint64_t due_us;   /* when the next turn is needed without any input */
     uint64_t timer_us;
     uint64_t started_us; /* when the last job started */
-    uint64_t quiet_us;   /* when a deregistered, idle worker stops */
-    uint64_t idle_us;    /* when to check whether a draining worker is still needed */
     uint64_t lost_us;    /* when the host was first seen to have lost its process */
     uint64_t callers_us; /* when to check whether such a worker still has callers */
-    uint64_t leave_us;   /* when to check whether the last replies have been sent */
-    bool has_left;       /* they have, and the instance is deregistering */
     bool is_stopping;    /* no further job starts */
 } serving_t;
 
@@ -131,60 +126,6 @@ static void stop(serving_t *self)
     client_signal(self->leader_fd);
 }
 
-/* The instance stays listed after its drain until its last reply is sent, so that operators see its jobs. The socket
- * stays open beyond that, because pools send until they learn of the deregistration. */
-static void check_leave(serving_t *self, uint64_t now_us)
-{
-    bool is_idle = STAILQ_EMPTY(&self->core.queue) && self->core.running == 0;
-    self->leave_us = is_idle ? earlier(self->leave_us, now_us) : DEADLINE_NONE;
-    if (!STAILQ_EMPTY(&self->core.queue) && client_worker_gives_up(self->worker)) {
-        stop(self);
-    } else if (now_us >= self->leave_us) {
-        self->has_left = !client_outflow_is_moving(&self->outflow, self->socket.router, now_us);
-        self->leave_us = now_us + OUTFLOW_CHECK_US;
-        if (self->has_left) {
-            client_service_leave(quoral_worker_service(self->worker));
-        }
-    }
-}
-
-/* After the deregistration, plain callers are served until they fall silent, for one more drain window. */
-static void check_end(serving_t *self, uint64_t now_us)
-{
-    bool is_idle = STAILQ_EMPTY(&self->core.queue) && self->core.running == 0;
-    self->quiet_us = is_idle ? earlier(self->quiet_us, now_us + QUIET_US) : DEADLINE_NONE;
-    if (now_us >= self->quiet_us &&
-        client_outflow_is_moving(&self->outflow, self->socket.router, now_us)) {
-        self->quiet_us = now_us + QUIET_US;
-    }
-    if (now_us >= self->quiet_us ||
-        (!STAILQ_EMPTY(&self->core.queue) && client_worker_gives_up(self->worker))) {
-        self->quiet_us = DEADLINE_NONE;
-        stop(self);
-    }
-}
-
-/* `docker stop` kills a process after 10 s, which is also the default drain window, so an unused worker leaves sooner.
- * A recent job counts as use, because its caller may reconnect for each request. */
-static void check_idle(serving_t *self, uint64_t now_us)
-{
-    self->idle_us = earlier(self->idle_us, now_us + IDLE_DRAIN_US);
-    if (now_us < self->idle_us) {
-        return;
-    }
-    self->idle_us = now_us + QUIET_US;
-    quoral_service_t *service = quoral_worker_service(self->worker);
-    if (!client_service_has_chosen_window(service) && self->core.running == 0 &&
-        STAILQ_EMPTY(&self->core.queue) && now_us >= self->started_us + IDLE_DRAIN_US &&
-        !client_outflow_has_callers(self->socket.router)) {
-        self->idle_us = DEADLINE_NONE;
-        client_borrowed_log(self->client,
-                            "the worker of %s has no callers, and ends its drain early",
-                            self->service.name);
-        client_service_leave(service);
-    }
-}
-
 /* Pools send until they learn of the deregistration, and then disconnect. If the socket closed before, they could not
  * tell that those requests never ran. The wait does not depend on the cluster: a pool that is sending soon has a
  * rejection, which stops it too, and the caller of a job that has failed waits for the socket to close. */
@@ -201,23 +142,6 @@ static void check_lost(serving_t *self, uint64_t now_us)
     if (now_us >= self->lost_us + QUIET_US || !client_outflow_has_callers(self->socket.router)) {
         self->callers_us = DEADLINE_NONE;
         stop(self);
-    }
-}
-
-static void follow_drain(serving_t *self, quoral_service_state_t state, uint64_t now_us)
-{
-    if (state == QUORAL_SERVICE_DRAINING) {
-        check_idle(self, now_us);
-    } else {
-        self->idle_us = DEADLINE_NONE;
-    }
-    if (state == QUORAL_SERVICE_LEAVING && !self->has_left && !self->is_stopping) {
-        check_leave(self, now_us);
-    } else {
-        self->leave_us = DEADLINE_NONE;
-    }
-    if (state == QUORAL_SERVICE_GONE && !self->is_stopping) {
-        check_end(self, now_us);
     }
 }
 
@@ -250,13 +174,15 @@ static void read_input(serving_t *self, uint64_t now_us)
     if (self->socket.error) {
         stop(self);
     }
-    follow_drain(self, state, now_us);
+    if (!self->is_stopping && !client_drain_step(&self->drain, state, self->started_us, now_us)) {
+        stop(self);
+    }
 }
 
 static void step(serving_t *self, uint64_t now_us)
 {
     self->due_us = earlier(earlier(client_serve_step(&self->core, now_us), self->callers_us),
-                           earlier(earlier(self->quiet_us, self->leave_us), self->idle_us));
+                           self->is_stopping ? DEADLINE_NONE : client_drain_deadline(&self->drain));
 }
 
 /* Returns from when the standby thread must watch the socket. */
@@ -349,7 +275,7 @@ static void run_job(serving_t *self, client_serve_job_t *job)
         self->is_muted = false;
     } else if (has_reply) {
         if (self->state >= QUORAL_SERVICE_DRAINING) {
-            client_outflow_note(&self->outflow, size_of(&answer), client_now_us());
+            client_outflow_note(&self->drain.outflow, size_of(&answer), client_now_us());
         }
         client_serve_socket_send_answer(&self->socket, &answer);
     } else {
@@ -521,6 +447,8 @@ static bool start(serving_t *self, quoral_worker_options_t options)
         self->worker =
             client_worker_new(self->client, self->socket.router, &service, &options, &traits);
     }
+    client_drain_init(&self->drain, &(client_drain_cfg_t){self->client, self->worker, &self->core,
+                                                          self->socket.router});
     self->empty_us = client_now_us();
     return self->worker != NULL;
 }
@@ -611,11 +539,8 @@ bool client_serve_hosted(quoral_client_t *client, const quoral_service_options_t
                         .host = host,
                         .due_us = DEADLINE_NONE,
                         .timer_us = DEADLINE_NONE,
-                        .idle_us = DEADLINE_NONE,
-                        .leave_us = DEADLINE_NONE,
                         .lost_us = DEADLINE_NONE,
-                        .callers_us = DEADLINE_NONE,
-                        .quiet_us = DEADLINE_NONE};
+                        .callers_us = DEADLINE_NONE};
     self->service.name = name;
     if (host) {
         host->serving = self;

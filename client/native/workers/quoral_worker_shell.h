@@ -12,8 +12,8 @@ enum { CLIENT_WORKER_LINGER_MS = 5000 };
 typedef struct {
     const char *curve_key; /* may be NULL */
     bool is_open, reads_headers, serves_http;
-    /* The application runs the socket, so the library checks no callers, and cannot see its jobs. Any other worker stays
-     * listed after its drain, until client_service_leave. */
+    /* The application runs the socket, so the library checks no callers, and cannot see its jobs. Any other worker
+     * stays listed after its drain, until client_service_leave. */
     bool is_own_socket;
     client_monitor_t *monitor; /* has its statistics, and must outlive the worker; may be NULL */
     /* It is unsecured, so it may stay on loopback. `widen_fd` is then signaled when client_worker_widen is due. */

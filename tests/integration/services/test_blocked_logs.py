@@ -92,7 +92,8 @@ def grant(world, ttl):
 def test_keep_alive_keeps_renewing(build, new_cluster):
     world = World(build, new_cluster(size=1))  # it has no other lease
     keeper = Blocked(*world.ctl.command, "lease", "keep-alive", grant(world, 10))
-    wait_until("it has renewed twice", lambda: world.members.members[0].metric("etcd_debugging_lease_renewed_total") > 1)
+    member = world.members.members[0]
+    wait_until("it has renewed twice", lambda: member.metric("etcd_debugging_lease_renewed_total") > 1)
     keeper.wait_for("keepalived with TTL(10)")
 
 

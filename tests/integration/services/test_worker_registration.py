@@ -171,10 +171,12 @@ def test_only_an_unused_worker_with_the_default_window_leaves_early(launcher, ki
         for worker in workers:
             if worker not in left_s and not worker.registration():
                 left_s[worker] = time.monotonic() - began
-        return len(left_s) == len(workers)
+        return len(left_s) == len(workers) - len(busy)
 
-    wait_until("all workers have deregistered", all_have_left, interval=0.2)
+    wait_until("all workers without a job have deregistered", all_have_left, interval=0.2)
+    assert all(worker.registration()["state"] == "draining" for worker in busy)
     for worker in workers:  # a slow machine only adds time, so the log shows who has left early
         worker.release()
-        assert left_s[worker] >= (IDLE_S if worker in unused else WINDOW_S) and worker.program.wait() == 0
+        assert worker in busy or left_s[worker] >= (IDLE_S if worker in unused else WINDOW_S)
+        assert worker.program.wait() == 0
         assert ("ends its drain early" in worker.program.read()) == (worker in unused)

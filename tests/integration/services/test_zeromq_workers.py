@@ -259,7 +259,7 @@ def test_a_job_outlasts_the_drain_and_a_crash_loses_the_worker(world, pool, quor
         slow = threads.submit(pool.request, b"print('busy') or [input().encode()]")
         worker.expect("busy")
         worker.signal(signal.SIGTERM)
-        worker.expect(" gone$")
+        worker.expect(" leaving$")
         worker.say("finished\n")
         assert slow.result() == b"finished" and worker.wait() == 128 + signal.SIGTERM
     worker = start(world, "REP")

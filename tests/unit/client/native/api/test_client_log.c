@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "client/native/client_log_shell.h"
+#include "client/native/api/client_log_shell.h"
 #include "tests/support/test.h"
 
 enum { MESSAGE_BYTES = 1000, MESSAGES = 2 * CLIENT_LOG_QUEUE_BYTES / MESSAGE_BYTES };

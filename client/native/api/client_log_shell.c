@@ -1,4 +1,4 @@
-#include "client/native/client_log_shell.h"
+#include "client/native/api/client_log_shell.h"
 
 #include <errno.h>
 #include <poll.h>

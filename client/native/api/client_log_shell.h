@@ -1,9 +1,9 @@
 /* client_log_shell: passes log messages to an output that may block, such as a full pipe, without holding up the thread
  * that renews a lease. Not pure. A client owns one, and so does each stream of cli/queued_output.h.
  *
- * A thread of its own does the writing. O_NONBLOCK could not replace it: it has no effect on a file or a callback, and on
- * an inherited pipe it would affect other processes. The caller waits briefly for each message, so that an output that
- * keeps up behaves like a direct call: messages keep their order with other output, and precede a crash. */
+ * A thread of its own does the writing. O_NONBLOCK could not replace it: it has no effect on a file or a callback, and
+ * on an inherited pipe it would affect other processes. The caller waits briefly for each message, so that an output
+ * that keeps up behaves like a direct call: messages keep their order with other output, and precede a crash. */
 #pragma once
 
 #include "base/slice.h"
