@@ -234,7 +234,7 @@ def test_a_worker_delivers_its_last_reply_over_a_slow_link_after_the_drain_windo
         link.limit(port_of(worker.address()))
         worker.terminate()
     for _, worker in started:
-        wait_until("the worker has deregistered", lambda: not worker.registration())
+        wait_until("the worker drains", lambda: worker.registration()["state"] == "draining")
         worker.release()
     assert [caller.receive() for caller, _ in started] == [["ok hold|" + LARGE]] * len(started)
     assert [worker.program.wait() for _, worker in started] == [0] * len(started)

@@ -108,6 +108,8 @@ LEFT_OUT = [
     # on which the second would wait, and it is stopped by default, so the third could block on its FIFO.
     "command_gets_sigterm_at_once_when_quoralctl_is_killed", "reading_from_the_terminal_stops_the_command",
     "without_the_flag_a_command_outlives_its_lease",
+    # A draining worker now stays listed until its last reply, so this test would wait for its own blocked request.
+    "a_job_outlasts_the_drain_and_a_crash_loses_the_worker",
     # `service` commands now fail if the endpoints in the environment do. This test would try ever longer timeouts.
     "service_commands_fall_back_to_the_default_port",
 ]
@@ -118,6 +120,7 @@ BARE_PREFIX = "A command that deletes now refuses a prefix that ends in a letter
 UNLOADED = "A cache that has not loaded now raises, instead of reading as empty."
 LOST_LOCK = "The block of a lost lock now raises."
 IS_FALSE = "The result of an empty delete or a failed transaction is now false."
+STAYS_LISTED = "A draining worker now stays listed until its last reply is sent."
 MAY_HAVE_RUN = "A request that may have run now gets a 502, because HTTP clients repeat even a POST after a 503 or 429."
 
 # The tests that must fail, as (versions, file, tests, reason). A corrected result, a private name or a break that the
@@ -167,6 +170,13 @@ DIFFERENCES = [
     (["0.22.0", "0.23.0"], "integration/services/test_http_workers.py",
      ["test_forward_reports_a_closed_port_as_unavailable"],
      "The program never got the request, so it now goes to another worker, or times out as not sent."),
+    (["0.21.0", "0.22.0", "0.23.0", "0.24.0"], "integration/services/test_http_workers.py",
+     ["test_a_job_outlasts_the_drain_window"], STAYS_LISTED),
+    (["0.19.4", "0.20.0", "0.24.0"], "integration/services/test_pool_liveness.py",
+     ["test_a_worker_delivers_its_last_reply_over_a_slow_link_after_the_drain_window"], STAYS_LISTED),
+    (["0.20.0"], "integration/services/test_worker_registration.py",
+     ["test_only_an_unused_worker_with_the_default_window_leaves_early[kinds0-False]",
+      "test_only_an_unused_worker_with_the_default_window_leaves_early[kinds1-True]"], STAYS_LISTED),
     (["0.20.0"], "integration/cli/test_ctl_history.py", ["test_log_warns_if_its_period_has_been_compacted"],
      "Only standard error differs: `log` also warns of a compacted history without `--since`."),
     (["0.23.0"], "integration/services/test_zeromq_upstream.py",
