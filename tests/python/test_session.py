@@ -7,7 +7,7 @@ import unittest
 
 from quoral import _native, _wire
 from quoral._call import NOT_SENT_TEXT, Call
-from quoral._lease import LeaseKeeper, LeaseState
+from quoral._lease import REQUEST_TIMEOUT, LeaseKeeper, LeaseState
 from quoral._session import Session
 from quoral.errors import Code, Error
 
@@ -220,6 +220,20 @@ class SessionTest(unittest.TestCase):
         answer(sent()[b""], b"", Code.OK)  # the status names no leader
         self.assertEqual((sent(0.1), session.link.number), ({}, 2))
         self.assertEqual((errors[b"1"].code, errors[b"1"].may_have_happened), (Code.DEADLINE_EXCEEDED, False))
+
+    def test_an_unsent_lease_grant_starts_a_failover_only_at_its_deadline(self):
+        for now, link in ((0, 1), (REQUEST_TIMEOUT - 0.1, 2)):
+            session, _, _, sent, answer = two_members()
+            sent()
+            LeaseKeeper(10).send_due(session, 0)
+            grant, = sent().values()
+            session.message(session.link.number, [_native.header(_native.PING)], now)
+            sent(now)
+            answer(grant, NOT_SENT_TEXT.encode())
+            for status in sent(now).values():
+                answer(status, b"", Code.OK)  # it names no leader
+            sent(now)
+            self.assertEqual(session.link.number, link)
 
     def test_a_late_renewal_takes_an_unsent_write_to_the_next_member(self):
         session, errors, write, sent, answer = two_members()

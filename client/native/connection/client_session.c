@@ -220,9 +220,7 @@ static void on_done(client_session_t *self, const native_message_t *message, uin
     }
     grpc_code_t code = (grpc_code_t)message->header.argument;
     client_calls_remove(&self->calls, call);
-    if (code == GRPC_UNAVAILABLE && !call->is_repeatable && !call->on_message &&
-        slice_equal(message->body, slice_str(api_error_text(API_NOT_SENT)))) {
-        client_session_resend(self, call, now_us);
+    if (client_session_resend_if_unsent(self, call, code, message->body, now_us)) {
         return;
     }
     /* Caches call at the start of each session, so counting their refusals would reconnect without a pause. */

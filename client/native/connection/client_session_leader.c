@@ -68,15 +68,23 @@ static void pause_writes(client_session_t *self, uint64_t now_us)
 }
 
 /* Other members may serve or be down, which this one cannot tell. So the client stays as long as the write can wait. */
-void client_session_resend(client_session_t *self, client_call_t *call, uint64_t now_us)
+bool client_session_resend_if_unsent(client_session_t *self, client_call_t *call, grpc_code_t code,
+                                     slice_t text, uint64_t now_us)
 {
-    client_calls_wait_again(&self->calls, call);
-    pause_writes(self, now_us);
-    if (++call->refusals % REFUSALS_IN_A_ROW == 0) {
+    if (code != GRPC_UNAVAILABLE || !slice_equal(text, slice_str(api_error_text(API_NOT_SENT)))) {
+        return false;
+    }
+    bool is_resent = !call->is_repeatable && !call->on_message; /* others have their own retries */
+    if (is_resent) {
+        client_calls_wait_again(&self->calls, call);
+        pause_writes(self, now_us);
+    }
+    if (is_resent && ++call->refusals % REFUSALS_IN_A_ROW == 0) {
         client_session_move(self, now_us);
-    } else if (self->resend_us >= call->deadline_us) {
+    } else if (now_us + RESEND_PAUSE_US >= call->deadline_us) { /* this is its timeout */
         client_session_check_leader(self, call, now_us);
     }
+    return is_resent;
 }
 
 bool client_session_move_if_refused(client_session_t *self, const client_call_t *call,

@@ -98,8 +98,10 @@ void client_session_check_leader(client_session_t *self, const client_call_t *ti
  * should be sent again. */
 bool client_session_move_if_refused(client_session_t *self, const client_call_t *call,
                                     grpc_code_t code, slice_t text, uint64_t now_us);
-/* Takes a write that has ended with API_NOT_SENT. It is sent again after a pause, or times out without an effect. */
-void client_session_resend(client_session_t *self, client_call_t *call, uint64_t now_us);
+/* Handles API_NOT_SENT. Returns true if it has taken the call, which is then sent again after a pause, or times out
+ * without an effect. */
+bool client_session_resend_if_unsent(client_session_t *self, client_call_t *call, grpc_code_t code,
+                                     slice_t text, uint64_t now_us);
 /* Asks a member without a leader to return the writes that it has not sent. */
 void client_session_recall(client_session_t *self);
 /* Ends the pause of writes after a refusal, if that is due. */

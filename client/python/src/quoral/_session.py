@@ -309,8 +309,7 @@ class Session:
         code = Code.of(answer.argument)
         text = answer.body.decode(errors="replace") if code else ""
         self.calls.remove(call)
-        if text == NOT_SENT_TEXT and not call.is_repeatable and not call.on_message:
-            self._resend(call, now)
+        if text == NOT_SENT_TEXT and self._resend(call, now):
             return
         # Caches call at the start of each session, so counting their refusals would reconnect without a pause.
         self.refusals = self.refusals + (not call.is_for_cache) if code == Code.UNAVAILABLE else 0
@@ -373,18 +372,21 @@ class Session:
             self.resend_at = now + RESEND_PAUSE
             self._recall()
 
-    def _resend(self, call: Call, now: float) -> None:
-        """Takes a write that the member has returned. It is sent again after a pause, or times out without an effect.
+    def _resend(self, call: Call, now: float) -> bool:
+        """Handles a write that the member has returned. Returns whether it now waits to be sent again after a pause.
 
         Other members may serve or be down, which this one cannot tell. So the client stays while the write can wait.
         """
-        self.calls.wait_again(call)
-        self._pause_writes(now)
-        call.refusals += 1
-        if call.refusals % REFUSALS_IN_A_ROW == 0:
+        is_resent = not call.is_repeatable and not call.on_message  # others have their own retries
+        if is_resent:
+            self.calls.wait_again(call)
+            self._pause_writes(now)
+            call.refusals += 1
+        if is_resent and call.refusals % REFUSALS_IN_A_ROW == 0:
             self.move(now)
-        elif self.resend_at >= call.deadline:
+        elif now + RESEND_PAUSE >= call.deadline:  # this is its timeout
             self._check_leader(call, now)
+        return is_resent
 
     def _move_after_refusal(self, call: Call, now: float) -> bool:
         """Fails over after the error "no leader". Returns whether the call is a write to send again.

@@ -246,6 +246,25 @@ TEST(an_unsent_write_times_out_without_an_effect_and_starts_a_failover)
     end(&rig);
 }
 
+/* A lease's grant is neither repeatable nor resent by the session. */
+TEST(an_unsent_lease_grant_starts_a_failover_only_at_its_deadline)
+{
+    rig_t rig = new_rig(2);
+    rig.accepts_recall = true;
+    bring_up(&rig);
+    probe_t *early = call(&rig, "1", false);
+    return_write(&rig, expect_body(&rig, "1"));
+    probe_t *late = new_probe("2", false, rig.now_us + 100000);
+    client_session_call(rig.client, &late->call, rig.now_us);
+    return_write(&rig, expect_body(&rig, "2"));
+    assert_true(early->done && late->done && !late->call.may_have_happened);
+    say(&rig, NATIVE_DONE, expect_body(&rig, ""), GRPC_OK, slice_str("")); /* no leader */
+    assert_true(client_session_is_leaving(rig.client));
+    free_probe(&early);
+    free_probe(&late);
+    end(&rig);
+}
+
 TEST(a_late_renewal_takes_an_unsent_write_to_the_next_member)
 {
     rig_t rig = new_rig(2);
