@@ -23,8 +23,9 @@ static void forward_signal(void *arg, const struct signalfd_siginfo *info)
 {
     const locked_run_t *self = arg;
     int number = (int)info->ssi_signo;
-    /* The terminal has sent Ctrl-C or Ctrl-\ to the command too. */
-    if (info->ssi_code != SI_KERNEL || (number != SIGINT && number != SIGQUIT)) {
+    /* The terminal sends Ctrl-C and Ctrl-\ to our whole process group. */
+    bool is_typed = info->ssi_code == SI_KERNEL && (number == SIGINT || number == SIGQUIT);
+    if (!is_typed || watchdog_command_has_left_group(&self->watchdog)) {
         watchdog_signal(&self->watchdog, self->command->is_transparent ? number : SIGTERM);
     }
 }

@@ -21,10 +21,10 @@ enum {
     SCAN_MS = 100,  /* only a direct child's exit raises SIGCHLD */
 };
 
-/* The parent writes `end_ms`. It reads the rest only after the watchdog has exited. */
+/* The parent writes `end_ms`. It reads what is not atomic only after the watchdog has exited. */
 struct watchdog_shared {
     _Atomic int64_t end_ms;
-    pid_t command;
+    _Atomic pid_t command; /* 0 until it has started */
     int status;
     bool has_fired;
     bool is_done; /* false if the watchdog was killed */
@@ -139,8 +139,8 @@ static void run_watchdog(const watchdog_cfg_t *cfg, watchdog_shared_t *shared, i
     job_init(&self.job);
     char *error =
         exec_start(cfg->argv, cfg->env, cfg->variables, cfg->n_variables, cfg->mask, EXEC_OUR_GROUP,
-                   cfg->has_input ? EXEC_OUR_INPUT : EXEC_NO_INPUT, &shared->command);
-    self.job.command = shared->command;
+                   cfg->has_input ? EXEC_OUR_INPUT : EXEC_NO_INPUT, &self.job.command);
+    atomic_store(&shared->command, self.job.command);
     if (error) {
         (void)snprintf(shared->error, sizeof shared->error, "%s", error);
     } else if (setsid() < 0 || dup2(socket, 0) < 0) {
@@ -213,6 +213,12 @@ void watchdog_signal(const watchdog_t *self, int number)
     (void)send(self->socket, &(uint8_t){(uint8_t)number}, 1, MSG_NOSIGNAL);
 }
 
+bool watchdog_command_has_left_group(const watchdog_t *self)
+{
+    pid_t group = getpgid(atomic_load(&self->shared->command));
+    return group >= 0 && group != getpgrp();
+}
+
 bool watchdog_is_running(watchdog_t *self)
 {
     /* Other children are inherited, or are orphans. */
@@ -222,7 +228,7 @@ bool watchdog_is_running(watchdog_t *self)
     if (self->pid != 0) {
         return true;
     }
-    self->job.command = self->shared->command;
+    self->job.command = atomic_load(&self->shared->command);
     return !self->shared->is_done && job_signal(&self->job, SIGKILL);
 }
 

@@ -49,6 +49,8 @@ bool watchdog_start(watchdog_t *self, const watchdog_cfg_t *cfg);
 void watchdog_set_deadline(watchdog_t *self, int64_t end_ms);
 /* Sends a signal to the job. */
 void watchdog_signal(const watchdog_t *self, int number);
+/* Returns whether the command has started a process group of its own, as timeout(1) does. */
+bool watchdog_command_has_left_group(const watchdog_t *self);
 /* Returns whether the lock is still needed. If the watchdog was killed, this kills the job. Call it on SIGCHLD. */
 bool watchdog_is_running(watchdog_t *self);
 /* Call this once it is not running. */

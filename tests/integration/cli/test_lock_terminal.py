@@ -114,6 +114,15 @@ def test_ctrl_c_ends_the_command_and_its_children_and_frees_the_lock(terminal, c
 
 
 @pytest.mark.parametrize("flags", ["", "--cron"])
+def test_ctrl_c_ends_a_command_that_has_left_the_process_group(terminal, flags):
+    terminal.run("%s %s job -- timeout 1d sh -c 'echo \"child $$\"; exec sleep infinity'" % (terminal.lock, flags))
+    child = terminal.number_after("child")
+    terminal.type("\x03")
+    assert terminal.status() != 0
+    assert has_exited(child)
+
+
+@pytest.mark.parametrize("flags", ["", "--cron"])
 def test_a_command_that_handles_ctrl_c_gets_it_once_and_keeps_the_lock(terminal, client, directory, flags):
     with open(directory + "/interactive.py", "w", encoding="ascii") as file:
         file.write(INTERACTIVE)
