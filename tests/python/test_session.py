@@ -198,6 +198,8 @@ class SessionTest(unittest.TestCase):
             session.call(Call(method, b"late", lambda call, now: None, is_repeatable=True), 0)
             answer(sent()[b"late"], b"", Code.DEADLINE_EXCEEDED)
             answer(sent()[b""], b"", Code.OK)  # the status names no leader
+            if link == 2:
+                answer(sent()[b""], b"", Code.OK)  # the write has not returned before the second one
             sent()
             self.assertEqual(session.link.number, link)
 
@@ -246,6 +248,17 @@ class SessionTest(unittest.TestCase):
         answer(ids[b"unsent"], NOT_SENT_TEXT.encode())
         answer(status, b"", Code.OK)
         self.assertEqual((list(sent(0.25)), session.link.number, errors), ([b"unsent"], 2, {}))
+
+    def test_it_also_takes_a_write_that_was_sent_after_the_question(self):
+        session, errors, write, sent, answer = two_members()
+        session.call(Call("etcdserverpb.Lease/LeaseKeepAlive", b"late", lambda call, now: None, is_repeatable=True), 0)
+        answer(sent()[b"late"], b"", Code.DEADLINE_EXCEEDED)
+        write(b"unsent")
+        ids = sent()
+        answer(ids[b""], b"", Code.OK)
+        sent()
+        answer(ids[b"unsent"], NOT_SENT_TEXT.encode())
+        self.assertEqual((list(sent()), session.link.number, errors), ([b"unsent"], 2, {}))
 
     def test_a_lease_is_renewed_while_a_failover_waits_for_a_write(self):
         session, _, write, sent, _ = two_members()

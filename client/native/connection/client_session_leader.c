@@ -25,6 +25,20 @@ static bool is_leaderless(slice_t response)
     return wire_is_valid(response) && wire_get_u64(response, PB_STATUS_RESPONSE_LEADER) == 0;
 }
 
+static void on_done(client_call_t *call, uint64_t now_us);
+
+/* The link may be closed after the answer, so unsent writes must return before it. */
+static void ask_status(client_session_t *self, uint64_t now_us)
+{
+    client_session_recall(self);
+    self->status_call = (client_call_t){.method = "etcdserverpb.Maintenance/Status",
+                                        .is_repeatable = true,
+                                        .deadline_us = now_us + CLIENT_QUESTION_US,
+                                        .on_done = on_done,
+                                        .owner = self};
+    client_session_call(self, &self->status_call, now_us);
+}
+
 static void on_done(client_call_t *call, uint64_t now_us)
 {
     client_session_t *self = call->owner;
@@ -33,10 +47,15 @@ static void on_done(client_call_t *call, uint64_t now_us)
     if (call->code != GRPC_OK || !is_leaderless(call->answer)) {
         return;
     }
+    bool may_return = self->member.accepts_recall && !self->is_failing_over;
     client_session_move(self, now_us);
-    /* The library retries its own writes. It waits for the application's unless that could let a lease expire. */
-    if (is_renewal_late || !client_calls_has_application_write(&self->calls)) {
+    /* The library retries its own writes. It waits for the application's unless that could let a lease expire. It then
+     * asks once more, for the writes that it has sent since the last question. */
+    if (!client_calls_has_application_write(&self->calls) || (is_renewal_late && !may_return)) {
         self->failover_until_us = now_us;
+    } else if (is_renewal_late && self->is_failing_over) {
+        self->is_renewal_late = true;
+        ask_status(self, now_us);
     }
 }
 
@@ -47,14 +66,7 @@ void client_session_check_leader(client_session_t *self, const client_call_t *ti
     if (self->phase == UP && timed_out != &self->status_call &&
         !client_call_is_open(&self->status_call) &&
         client_failover_has_alternative(&self->failover)) {
-        client_session_recall(
-            self); /* answered before the status, after which the link may be closed */
-        self->status_call = (client_call_t){.method = "etcdserverpb.Maintenance/Status",
-                                            .is_repeatable = true,
-                                            .deadline_us = now_us + CLIENT_QUESTION_US,
-                                            .on_done = on_done,
-                                            .owner = self};
-        client_session_call(self, &self->status_call, now_us);
+        ask_status(self, now_us);
     }
 }
 

@@ -439,10 +439,14 @@ class Session:
         """
         self.is_renewal_late |= timed_out.method == "etcdserverpb.Lease/LeaseKeepAlive"
         if self.member and not self.status_call and self.failover.has_alternative():
-            self._recall()  # answered before the status, after which the link may be closed
-            self.status_call = Call("etcdserverpb.Maintenance/Status", b"", self._status_ended, now + STATUS_TIMEOUT,
-                                    is_repeatable=True)
-            self.call(self.status_call, now)
+            self._ask_status(now)
+
+    def _ask_status(self, now: float) -> None:
+        """The link may be closed after the answer, so unsent writes must return before it."""
+        self._recall()
+        self.status_call = Call("etcdserverpb.Maintenance/Status", b"", self._status_ended, now + STATUS_TIMEOUT,
+                                is_repeatable=True)
+        self.call(self.status_call, now)
 
     def _status_ended(self, call: Call, now: float) -> None:
         self.status_call, is_renewal_late, self.is_renewal_late = None, self.is_renewal_late, False
@@ -451,10 +455,17 @@ class Session:
                 return
         except _wire.Malformed:
             return
+        may_return = self.member and self.member.accepts_recall and self.moving_until is None
         self.move(now)
-        # The library retries its own writes. It waits for the application's unless that could let a lease expire.
-        if self.moving_until is not None and (is_renewal_late or not self.calls.has_application_write()):
+        if self.moving_until is None:
+            return
+        # The library retries its own writes. It waits for the application's unless that could let a lease expire. It
+        # then asks once more, for the writes that it has sent since the last question.
+        if not self.calls.has_application_write() or (is_renewal_late and not may_return):
             self.moving_until = now
+        elif is_renewal_late:
+            self.is_renewal_late = True
+            self._ask_status(now)
 
     # ---- learned endpoints ----
 
