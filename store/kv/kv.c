@@ -74,6 +74,18 @@ const kv_reader_t *kv_snapshot_reader(const kv_snapshot_t *self)
     return self->reader;
 }
 
+bool kv_begin_reads(kv_t *kv, uint64_t patience_us)
+{
+    return !kv->ops->begin_reads || kv->ops->begin_reads(kv, patience_us);
+}
+
+void kv_end_reads(kv_t *kv)
+{
+    if (kv->ops->end_reads) {
+        kv->ops->end_reads(kv);
+    }
+}
+
 kv_batch_t *kv_batch_new(kv_t *kv)
 {
     return kv->ops->batch(kv);

@@ -89,6 +89,16 @@ kv_snapshot_t *kv_snapshot_new(kv_t *kv);
 void kv_snapshot_destroy(kv_snapshot_t **self_p);
 const kv_reader_t *kv_snapshot_reader(const kv_snapshot_t *self);
 
+/* ---- for threads that must not block on a hung disk ----
+ *
+ * The store cannot be read while it switches memtables, which needs the disk. If kv_begin_reads returns true, no switch
+ * starts before kv_end_reads. Meanwhile the thread must not sleep, or write, flush, defragment or close the store.
+ * It waits for a switch that is under way, but returns false once that has lasted `patience_us` (UINT64_MAX = never).
+ *
+ * Sizes count as reads. Destroying a snapshot or an iterator does not. */
+bool kv_begin_reads(kv_t *kv, uint64_t patience_us) __attribute__((warn_unused_result));
+void kv_end_reads(kv_t *kv);
+
 /* ---- writing: atomically, not synced (the WAL is the only log) ---- */
 kv_batch_t *kv_batch_new(kv_t *kv);
 void kv_batch_destroy(kv_batch_t **self_p);
@@ -156,6 +166,8 @@ void kv_leveldb_discard_diagnostics(kv_t *kv);
 kv_t *kv_memory_new(void);
 /* The next `count` flushes do nothing and say KV_LATER. */
 void kv_memory_put_off(kv_t *kv, uint32_t count);
+/* While `is_stalled`, kv_begin_reads returns false unless its patience has no limit. */
+void kv_memory_stall(kv_t *kv, bool is_stalled);
 /* Simulated crash: the store as it was at some batch boundary between the last completed flush and
  * now, chosen by `pick` (taken modulo the number of boundaries). No snapshot may be open. */
 void kv_memory_crash(kv_t *kv, uint64_t pick);

@@ -12,9 +12,12 @@
 #include "store/io/mutex.h"
 #include "store/kv/kv_impl.h"
 
+typedef struct proxy_iter proxy_iter_t;
+
 typedef struct {
     pthread_mutex_t lock;
     kv_snapshot_t *snapshot;
+    _Atomic(proxy_iter_t *) unused; /* a list of iterators that wait to be destroyed */
 } kv_group_t;
 
 typedef struct {
@@ -23,11 +26,12 @@ typedef struct {
     shared_t *group; /* kv_group_t */
 } group_proxy_t;
 
-typedef struct {
+struct proxy_iter {
     kv_iter_t base;
     kv_group_t *group;
     kv_iter_t *inner;
-} proxy_iter_t;
+    proxy_iter_t *next; /* in `unused` */
+};
 
 /* ---- iterators: moving needs the lock, but the current row belongs to the iterator alone ---- */
 
@@ -87,10 +91,27 @@ static int iter_error(const kv_iter_t *base)
     return inner_of(base)->ops->error(inner_of(base));
 }
 
+static void destroy_unused(kv_group_t *group)
+{
+    proxy_iter_t *next = NULL;
+    for (proxy_iter_t *iter = atomic_exchange(&group->unused, NULL); iter; iter = next) {
+        next = iter->next;
+        kv_iter_destroy(&iter->inner);
+        free(iter);
+    }
+}
+
+/* This must not wait for the lock, whose holder may be blocked by a switch of memtables (see kv_begin_reads). */
 static void iter_destroy(kv_iter_t *base)
 {
-    move(base, inner_of(base)->ops->destroy);
-    free(base);
+    proxy_iter_t *self = (proxy_iter_t *)base;
+    kv_group_t *group = self->group;
+    while (!atomic_compare_exchange_weak(&group->unused, &self->next, self)) {
+    }
+    if (pthread_mutex_trylock(&group->lock) == 0) {
+        destroy_unused(group);
+        mutex_unlock(&group->lock);
+    }
 }
 
 static const kv_iter_ops_t iter_ops = {
@@ -176,6 +197,7 @@ kv_snapshot_t *kv_snapshot_new(kv_t *kv)
 static void group_destroy(void *object)
 {
     kv_group_t *self = object;
+    destroy_unused(self);
     kv_snapshot_destroy(&self->snapshot);
     int in_use = pthread_mutex_destroy(&self->lock);
     assert(in_use == 0);
@@ -187,7 +209,7 @@ void kv_group_begin(kv_t *kv)
     if (kv->group) {
         return;
     }
-    kv_group_t *group = xmalloc(sizeof *group);
+    kv_group_t *group = xcalloc(1, sizeof *group);
     int error = pthread_mutex_init(&group->lock, NULL);
     assert(error == 0);
     group->snapshot = kv->ops->snapshot(kv);

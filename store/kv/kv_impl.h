@@ -59,6 +59,8 @@ typedef struct kv_ops {
     void (*defragment)(
         kv_t *self); /* this and the next: or NULL, where deleted rows take no room */
     int (*defragmented)(kv_t *self);
+    bool (*begin_reads)(kv_t *self, uint64_t patience_us); /* or NULL */
+    void (*end_reads)(kv_t *self);                         /* or NULL */
     void (*close)(kv_t *self);
 } kv_ops_t;
 

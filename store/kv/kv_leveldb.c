@@ -117,11 +117,7 @@ static uint64_t store_size_bytes(kv_t *kv)
     size_t limit_len = sizeof past_all_keys - 1;
     uint64_t bytes = 0;
     leveldb_approximate_sizes(self->db, 1, &start, &start_len, &limit, &limit_len, &bytes);
-    char *memory = leveldb_property_value(self->db, "leveldb.approximate-memory-usage");
-    if (memory) {
-        bytes += strtoull(memory, NULL, 10);
-        leveldb_free(memory);
-    }
+    bytes += store_property(self, "leveldb.approximate-memory-usage");
     return bytes + record_log_bytes(self->records);
 }
 
@@ -155,6 +151,7 @@ static void store_close(kv_t *kv)
         pthread_mutex_destroy(&self->merge_lock) | pthread_mutex_destroy(&self->turn_lock) |
         pthread_mutex_destroy(&self->write_lock);
     assert(in_use == 0);
+    store_gate_deinit(&self->gate);
     free(self->torn_manifest);
     free(self->path);
     kv_deinit(&self->kv);
@@ -171,6 +168,8 @@ static const kv_ops_t store_ops = {
     .usage = store_usage,
     .defragment = store_defragment,
     .defragmented = store_defragmented,
+    .begin_reads = store_begin_reads,
+    .end_reads = store_end_reads,
     .close = store_close,
 };
 
@@ -238,6 +237,7 @@ static store_t *store_new(const kv_leveldb_cfg_t *cfg)
                   pthread_mutex_init(&self->turn_lock, NULL) |
                   pthread_mutex_init(&self->write_lock, NULL);
     assert(no_lock == 0);
+    store_gate_init(&self->gate);
     self->path = xstrdup(cfg->path);
     self->expected_bytes = cfg->expected_bytes;
     size_from_budget(self, cfg);
@@ -336,6 +336,8 @@ static const kv_ops_t read_only_ops = {
     .flush = refuse_flush,
     .size_bytes = store_size_bytes,
     .usage = store_usage,
+    .begin_reads = store_begin_reads,
+    .end_reads = store_end_reads,
     .close = store_close,
 };
 

@@ -7,6 +7,7 @@
  *
  * - LevelDB merges concurrent writes into groups, and loses a NULL batch that joins a group. So one lock serializes all
  *   writes.
+ * - LevelDB blocks reads during the switch, so that runs behind a gate (kv_leveldb_gate.c).
  * - If there is no descriptor, inode or disk space for the new log, the switch fails and nothing changes.
  * - LevelDB removes a log only after a synced MANIFEST lists tables with all of its contents. So a memtable is durable
  *   once its log, which existed at the switch, has disappeared.
@@ -18,11 +19,16 @@
 
 #include "base/memory/memory_shares.h"
 #include "store/kv/kv_leveldb_private.h"
+#include "store/kv/kv_leveldb_verify.h"
 
 enum {
     FIRST_PAUSE_NS = 100000,
     PAUSE_MAX_NS = 20000000,
     FLUSH_TIMEOUT_NS = 1000000000, /* writing a table takes about 0.1 s */
+    SWITCH_PAUSE_NS = 2000000,
+    SWITCH_PAUSES_MAX = 30000, /* in case foreign files mislead the wait */
+    PAUSES_PER_MANIFEST = 128,
+    LEVEL_0_TABLES_MAX = 12, /* LevelDB's kL0_StopWritesTrigger */
 };
 
 /* A thread holds turn_lock while it waits for write_lock. This makes the lock fair between two busy writers. */
@@ -40,10 +46,84 @@ void store_unlock_writes(store_t *self)
     assert(error == 0);
 }
 
+uint64_t store_property(const store_t *self, const char *name)
+{
+    char *text = leveldb_property_value(self->db, name);
+    uint64_t value = text ? strtoull(text, NULL, 10) : 0;
+    leveldb_free(text);
+    return value;
+}
+
+static void write_nothing(const store_t *self, char **text_p)
+{
+    leveldb_writebatch_t *nothing = leveldb_writebatch_create();
+    leveldb_write(self->db, self->write_options, nothing, text_p);
+    leveldb_writebatch_destroy(nothing);
+}
+
+/* Returns 0 if there is no log, or the directory cannot be listed. */
+static uint64_t oldest_log(const store_t *self)
+{
+    char *text = NULL;
+    store_files_t files;
+    int rc = store_dir_list(self->path, &files, &text);
+    free(text);
+    return rc == 0 ? files.oldest_log : 0;
+}
+
+/* A log may also remain because LevelDB could not remove it, which only the MANIFEST shows. */
+static bool is_log_needed(const store_t *self, uint64_t log)
+{
+    char *text = NULL;
+    store_inventory_t inventory;
+    bool is_needed = store_inventory_read(&inventory, self->path, NULL, &text) == 0 &&
+                     inventory.manifest.log_number <= log;
+    store_inventory_deinit(&inventory);
+    free(text);
+    return is_needed;
+}
+
+/* Returns false after a background error. Also if LevelDB's own buffer may be full, because the question would then
+ * switch memtables. */
+static bool is_background_working(const store_t *self)
+{
+    if (store_property(self, "leveldb.approximate-memory-usage") >
+        self->merging_bytes_max * STORE_MEMORY_ERROR) {
+        return false;
+    }
+    char *text = NULL;
+    write_nothing(self, &text);
+    bool is_working = !text;
+    leveldb_free(text);
+    return is_working;
+}
+
+/* A switch waits for the previous memtable's table, and for space in level 0. LevelDB serves reads meanwhile, so that
+ * wait belongs before the gate closes. Ending it too early only defers reads, and the switch reports any error. */
+void store_prepare_switch(store_t *self)
+{
+    bool is_pending = true;
+    for (unsigned pauses = 1; pauses < SWITCH_PAUSES_MAX; pauses++) {
+        if (is_pending) {
+            self->log = oldest_log(self);
+            is_pending = self->log > 0 && self->log <= self->previous_log &&
+                         (pauses % PAUSES_PER_MANIFEST || is_log_needed(self, self->log));
+        }
+        bool must_wait =
+            is_pending || store_property(self, "leveldb.num-files-at-level0") >= LEVEL_0_TABLES_MAX;
+        if (!must_wait || !is_background_working(self)) {
+            break;
+        }
+        nanosleep(&(struct timespec){.tv_nsec = SWITCH_PAUSE_NS}, NULL);
+    }
+    store_gate_close(&self->gate);
+}
+
 /* LevelDB switches only after the previous memtable is durable, so that memtable's frames now count as flushed. */
 void store_memtable_switched(store_t *self)
 {
     self->memory_bytes = 0;
+    self->previous_log = self->log;
     self->flushed_frame = self->table_frame;
     self->table_frame = self->appended.end.frame;
     store_reclaim_begin(self);
@@ -56,7 +136,9 @@ static int switch_memtable(store_t *self, char **text_p)
     record_log_end_file(self->records);
     int rc = store_records_sync(self, text_p);
     if (rc == 0) {
+        store_prepare_switch(self);
         leveldb_write(self->db, self->write_options, NULL, text_p);
+        store_gate_open(&self->gate);
         rc = *text_p ? KV_LATER : 0;
     }
     if (rc == 0) {
@@ -87,9 +169,7 @@ int store_background_error(store_t *self)
         leveldb_free(text);
         return rc < 0 ? rc : atomic_load(&self->tables_error);
     }
-    leveldb_writebatch_t *nothing = leveldb_writebatch_create();
-    leveldb_write(self->db, self->write_options, nothing, &text);
-    leveldb_writebatch_destroy(nothing);
+    write_nothing(self, &text);
     return text ? store_fail(self, &text) : atomic_load(&self->tables_error);
 }
 

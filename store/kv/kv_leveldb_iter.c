@@ -291,7 +291,7 @@ static void iter_destroy(kv_iter_t *base)
     store_iter_t *self = (store_iter_t *)base;
     record_log_cursor_destroy(&self->cursor);
     record_log_view_destroy(&self->records);
-    leveldb_iter_destroy(self->it);
+    store_destroy_iterator(self->store, self->it);
     free(self);
 }
 

@@ -164,6 +164,8 @@ static int wait_for_switch(store_t *self, merge_part_t *part, uint64_t log)
         rc = rc < 0 ? rc : newest_log(self, &newest);
     }
     if (newest > log) {
+        /* The log appears before LevelDB releases its mutex, for which this waits. */
+        (void)store_property(self, "leveldb.num-files-at-level0");
         store_memtable_switched(self);
     }
     return rc < 0 ? rc : 0;
@@ -177,9 +179,11 @@ static int begin_part(store_t *self, merge_part_t *part, pthread_t *thread, bool
     int rc = store_records_sync(self, &text);
     rc = rc ? rc : newest_log(self, &log);
     if (rc == 0) {
+        store_prepare_switch(self);
         *has_thread = pthread_create(thread, NULL, merge_part, part) == 0;
         self->is_merging = *has_thread;
         rc = *has_thread ? wait_for_switch(self, part, log) : KV_NO_SPACE;
+        store_gate_open(&self->gate);
     }
     store_unlock_writes(self);
     free(text);

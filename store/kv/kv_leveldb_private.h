@@ -4,6 +4,7 @@
  *     kv_leveldb.c            opening, closing and errors
  *     kv_leveldb_write.c      write batches
  *     kv_leveldb_flush.c      switching memtables, and detecting when they are durable
+ *     kv_leveldb_gate.c       keeping readers from blocking on such a switch
  *     kv_leveldb_read.c       reads of the latest state
  *     kv_leveldb_iter.c       iterators
  *     kv_leveldb_view.c       snapshots
@@ -57,6 +58,16 @@ typedef struct {
     buf_t end;           /* the key that the last one reached; empty if there was none */
 } store_gaps_t;
 
+typedef struct {
+    pthread_mutex_t lock; /* guards all fields; never held during a call of LevelDB */
+    pthread_cond_t changed;
+    size_t readers;
+    bool is_closed; /* a switch runs, or waits for the readers */
+    uint64_t closed_us;
+    leveldb_iterator_t **unused; /* destroyed when the gate opens */
+    size_t unused_count, unused_capacity;
+} store_gate_t;
+
 typedef struct store {
     kv_t kv;
     leveldb_t *db;
@@ -88,6 +99,9 @@ typedef struct store {
     uint64_t table_frame;                  /* the record log's last frame when the memtable began */
     uint64_t flushed_frame;                /* synced tables cover all frames up to this one */
     uint64_t reclaimed_frame;              /* flushed_frame as of the last reclaim pass */
+    store_gate_t gate;
+    uint64_t log;          /* the oldest one before the last attempt to switch */
+    uint64_t previous_log; /* the same for the last switch that succeeded */
     pthread_t reclaim_thread;
     bool has_reclaim_thread;
     atomic_bool is_reclaiming;
@@ -236,11 +250,27 @@ void store_lock_writes(store_t *self);
 void store_unlock_writes(store_t *self);
 /* Switches to a new memtable if the current one is full. */
 int store_switch_memtable_if_full(store_t *self);
+/* Waits until LevelDB can switch memtables without waiting for its background thread, and closes the gate. The caller
+ * holds the write lock, and opens the gate after the switch. */
+void store_prepare_switch(store_t *self);
 /* Updates the bookkeeping after LevelDB has switched memtables. The caller holds the write lock. */
 void store_memtable_switched(store_t *self);
+/* Returns one of LevelDB's numeric properties, which takes its mutex. */
+uint64_t store_property(const store_t *self, const char *name);
 /* Returns any error of LevelDB's background thread. LevelDB reports those only to writers, so this writes an empty
  * batch. */
 int store_background_error(store_t *self);
+
+/* ---- kv_leveldb_gate.c ---- */
+void store_gate_init(store_gate_t *self);
+void store_gate_deinit(store_gate_t *self);
+bool store_begin_reads(kv_t *kv, uint64_t patience_us);
+void store_end_reads(kv_t *kv);
+/* Like leveldb_iter_destroy, but never waits for a switch. */
+void store_destroy_iterator(store_t *store, leveldb_iterator_t *it);
+/* Call these around a switch, with the write lock held. The first returns when the last reader has left. */
+void store_gate_close(store_gate_t *self);
+void store_gate_open(store_gate_t *self);
 
 /* ---- kv_leveldb_files.c ---- */
 /* Creates the directory if necessary, and removes LevelDB's logs from it. Sets *is_new if it contains no store. Returns

@@ -37,6 +37,7 @@ typedef struct memory {
     size_t boundary_count;
     size_t readers;   /* snapshots and iterators */
     uint32_t put_off; /* flushes that do nothing */
+    atomic_bool is_stalled;
     uint8_t
         appended_first; /* with which the keys of appended rows begin; 0 = there were none yet */
 } memory_t;
@@ -424,6 +425,11 @@ static void memory_close(kv_t *kv)
     free(self);
 }
 
+static bool memory_begin_reads(kv_t *kv, uint64_t patience_us)
+{
+    return !((memory_t *)kv)->is_stalled || patience_us == UINT64_MAX;
+}
+
 static const kv_ops_t memory_ops = {
     .snapshot = memory_snapshot,
     .batch = memory_batch,
@@ -432,6 +438,7 @@ static const kv_ops_t memory_ops = {
     .flush = memory_flush,
     .size_bytes = memory_size_bytes,
     .usage = memory_usage,
+    .begin_reads = memory_begin_reads,
     .close = memory_close,
 };
 
@@ -454,6 +461,12 @@ void kv_memory_put_off(kv_t *kv, uint32_t count)
     mutex_lock(&self->lock);
     self->put_off = count;
     mutex_unlock(&self->lock);
+}
+
+void kv_memory_stall(kv_t *kv, bool is_stalled)
+{
+    assert(kv->ops == &memory_ops);
+    ((memory_t *)kv)->is_stalled = is_stalled;
 }
 
 void kv_memory_crash(kv_t *kv, uint64_t pick)
