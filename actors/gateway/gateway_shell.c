@@ -209,6 +209,7 @@ void gateway_loop(runtime_t *runtime, void *gateway)
     while (self->client_count > 0) {
         gateway_close_client(self, self->clients[self->client_count - 1]);
     }
+    api_release_store(self->cfg.env.api);
 }
 
 void gateway_destroy(gateway_t **self_p)

@@ -26,6 +26,7 @@ struct api {
     api_status_t status;
     bool hold; /* unary calls are not echoed */
     bool has_users;
+    bool is_stalled;
     uint64_t busy_connection;          /* api_may_receive returns false for it */
     size_t backlogged;                 /* connections */
     bool is_starting;                  /* and does not know that */
@@ -149,6 +150,16 @@ void api_call_recall(api_t *self, uint64_t call)
 api_status_t api_status(const api_t *self)
 {
     return self->status;
+}
+
+bool api_is_stalled(api_t *self)
+{
+    return self->is_stalled;
+}
+
+void api_release_store(api_t *self)
+{
+    (void)self;
 }
 
 bool api_has_secret(const api_t *self)

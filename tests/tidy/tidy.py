@@ -279,8 +279,8 @@ def check_api_source(name, text):
 
 def check_api_core_order(root, build):
     """The request core's files call each other in the order that core_private.h explains."""
-    order = ("api pages stop behind timeout join read read_turns admit cut_off level write propose access keys "
-             "logins recheck calls,write_turns,respond delay members siblings load state whole_bytes verdict")
+    order = ("api pages stop behind timeout join read read_turns admit cut_off level write propose renewals access "
+             "keys logins recheck calls,write_turns,respond delay members siblings load state stall whole_bytes verdict")
     ranks = {name: rank for rank, names in enumerate(order.split()) for name in names.split(",")}
     for path in sorted((root / API_CORE).glob("api_*.c")):
         if path.stem.removeprefix("api_") not in ranks:

@@ -172,6 +172,11 @@ void api_set_protocol_memory(api_t *self, size_t request_bytes, size_t response_
  * The gateway must then empty its mailbox before it passes on a request that it has read. */
 bool api_has_missed_announcement(const api_t *self);
 
+/* Returns true if the store cannot be read, because it waits for its disk. If not, it can be read in the next turn. */
+bool api_is_stalled(api_t *self);
+/* Lets the store switch memtables again, as the end of each turn does. A gateway calls it when its loop has ended. */
+void api_release_store(api_t *self);
+
 /* For local_calls: an id below 2^32. Gateways that make such calls have their clients' ids above. */
 uint64_t api_local_id(api_t *self);
 
@@ -224,7 +229,8 @@ bool api_knows_users(const api_t *self);
 /* The current rights_t, borrowed; NULL while authentication is disabled. It is another object after each change. */
 shared_t *api_rights(const api_t *self);
 /* Reads users and roles from the store unless they are known as of `revision`; INT64_MAX always reads. For callers that
- * may be ahead of the APPLIED messages. Returns 0, API_IS_BEHIND if the store has not reached `revision`, or < 0. */
+ * may be ahead of the APPLIED messages. Returns 0, API_IS_BEHIND if the store has not reached `revision` or is stalled,
+ * or < 0. */
 enum { API_IS_BEHIND = 1 };
 int api_catch_up(api_t *self, int64_t revision) __attribute__((warn_unused_result));
 /* A token is still of use to its client, which says so in another way than by a call. */

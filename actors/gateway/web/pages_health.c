@@ -114,6 +114,11 @@ static void begin_read(exchange_t *x, health_check_id_t id)
         check->error = xstrdup(api_error_text(API_COPYING));
         return;
     }
+    /* A member whose store waits for its disk is alive, because a restart would hang too. */
+    if (id == CHECK_SERIALIZABLE_READ && self->kind != PROBE_READYZ &&
+        api_is_stalled(self->env->api)) {
+        return;
+    }
     bytes_t *request =
         local_range_request(&(local_range_t){.key = slice("", 1),
                                              .limit = 1,

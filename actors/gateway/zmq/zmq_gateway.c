@@ -214,6 +214,11 @@ void zmq_gateway_set_port(zmq_gateway_t *self, uint32_t port)
     api_set_native_port(self->api, port);
 }
 
+void zmq_gateway_release_store(zmq_gateway_t *self)
+{
+    api_release_store(self->api);
+}
+
 load_sketch_t *zmq_gateway_load_sketch(const zmq_gateway_t *self)
 {
     return api_load_sketch(self->api);

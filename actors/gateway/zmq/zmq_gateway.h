@@ -31,6 +31,7 @@ feeds_t *zmq_gateway_feeds(zmq_gateway_t *self);
 /* Reads the current users and roles, which an idle gateway does not follow. Call it before deciding on keys or
  * subscriptions. It may call the sink's `review`. */
 void zmq_gateway_refresh_users(zmq_gateway_t *self, uint64_t now_us);
+void zmq_gateway_release_store(zmq_gateway_t *self); /* as api_release_store */
 /* With --secret: returns true if the key with this credential_name is unknown, revoked or expired. Returns false while
  * the member cannot tell yet. */
 bool zmq_gateway_is_stranger(const zmq_gateway_t *self, const char *name);

@@ -437,6 +437,7 @@ void zmq_gateway_shell_loop(runtime_t *runtime, void *shell)
     for (int i = 0; i < RUNTIME_FDS; i++) {
         zmtp_sockets_forget(self->sockets, fds[i]);
     }
+    zmq_gateway_release_store(self->core);
 }
 
 void zmq_gateway_shell_destroy(zmq_gateway_shell_t **self_p)

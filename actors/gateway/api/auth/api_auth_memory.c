@@ -29,7 +29,7 @@ static rights_size_t proposed_size(api_t *self, const call_t *call)
  * changes. Returns 0 or < 0. */
 static int measure(api_t *self, auth_service_t *service, uint64_t changes)
 {
-    if (!self->store) {
+    if (!api_can_read(self)) {
         return 0;
     }
     auth_state_t state = {0};

@@ -323,8 +323,12 @@ static void flush(api_t *self, void *state)
         retry(self, publish, false);
     }
     if (publish->check && !publish->done && self->now_us >= publish->retry_us) {
-        publish->check = false;
-        look(self, publish);
+        publish->check = !api_can_read(self);
+        if (publish->check) {
+            publish->retry_us = self->now_us + API_LEADER_RETRY_US;
+        } else {
+            look(self, publish);
+        }
     }
 }
 

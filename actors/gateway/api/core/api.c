@@ -162,8 +162,7 @@ static void on_users(api_t *self, uint64_t index)
     self->core->users.index = index;
     self->core->users.may_be_enabled = true;
     self->core->view_stale = true;
-    bool is_loaded = index > 0 && index <= self->core->users.loaded_index;
-    int rc = is_loaded ? 0 : api_refresh_view(self);
+    int rc = api_has_loaded_users(self, index) ? 0 : api_refresh_view(self);
     if (rc < 0) {
         api_broken(self, rc);
         return;
@@ -339,6 +338,10 @@ static void report_queues(api_t *self)
 
 static void end_of_turn(api_t *self)
 {
+    if (api_resume_after_stall(self, on_message)) {
+        api_expire_space(self);
+        api_resume_held(self);
+    }
     uint64_t index = self->cfg.siblings ? api_siblings_begin_flush(self) : 0;
     if (index) {
         api_on_applied(self, index);
@@ -373,6 +376,7 @@ static void end_of_turn(api_t *self)
         api_siblings_end_turn(self);
     }
     api_advance_stop(self);
+    api_release_store(self);
 }
 
 static void step(void *state, const step_in_t *in, outbox_t *out)
@@ -380,10 +384,10 @@ static void step(void *state, const step_in_t *in, outbox_t *out)
     api_t *self = state;
     self->out = out;
     self->now_us = in->now_us;
-    if (in->msg) {
-        on_message(self, in->msg);
-    } else {
+    if (!in->msg) {
         end_of_turn(self);
+    } else if (!api_defer_message(self, in->msg)) {
+        on_message(self, in->msg);
     }
     refusals_flush(&self->core->users.refusals, out);
     self->out = NULL;
@@ -409,7 +413,7 @@ static uint64_t deadline(const void *state)
             due_us = earlier(due_us, service->deadline(self, self->core->service_states[id]));
         }
     }
-    return earlier(due_us, api_stop_deadline(self));
+    return earlier(due_us, earlier(api_stop_deadline(self), api_stall_deadline(self)));
 }
 
 static void destroy_calls(api_t *self)
@@ -443,6 +447,9 @@ static void destroy(void **self_p)
     write_window_deinit(&self->core->writes.window);
     members_free(&self->members);
     api_access_deinit(self);
+    api_forget_renewals(self);
+    api_stall_deinit(self);
+    buf_deinit(&self->core->space.metrics);
     read_memory_deinit(&self->core->responses.memory);
     clients_deinit(&self->core->clients);
     id_map_deinit(&self->core->calls);

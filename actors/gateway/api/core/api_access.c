@@ -199,8 +199,7 @@ bool api_admits_root(api_t *self, call_t *call)
     return call->is_own || admits(self, call, NEEDS_ROOT);
 }
 
-/* Returns true if `rc` is 0. An api_error_t fails the call, and a value below 0 stops the node. */
-static bool accept_result(api_t *self, call_t *call, int rc)
+bool api_accept_result(api_t *self, call_t *call, int rc)
 {
     if (rc < 0) {
         api_broken(self, rc);
@@ -228,7 +227,7 @@ bool api_may_put(api_t *self, call_t *call, const put_request_t *put)
         rc = rights_check_put(rights_of(self->rights), &who, NULL, put->key, put->lease,
                               put->prev_kv);
     }
-    return accept_result(self, call, rc);
+    return api_accept_result(self, call, rc);
 }
 
 bool api_may_delete(api_t *self, call_t *call, const delete_range_request_t *range)
@@ -239,7 +238,7 @@ bool api_may_delete(api_t *self, call_t *call, const delete_range_request_t *ran
     if (must_check(self, call, &who, &rc) && rc == 0) {
         rc = (int)rights_check_delete(rights_of(self->rights), &who, &keys, range->prev_kv);
     }
-    return accept_result(self, call, rc);
+    return api_accept_result(self, call, rc);
 }
 
 bool api_may_txn(api_t *self, call_t *call, const Etcdserverpb__TxnRequest *txn)
@@ -249,7 +248,7 @@ bool api_may_txn(api_t *self, call_t *call, const Etcdserverpb__TxnRequest *txn)
     if (must_check(self, call, &who, &rc) && rc == 0) {
         rc = rights_check_txn(rights_of(self->rights), &who, NULL, txn);
     }
-    return accept_result(self, call, rc);
+    return api_accept_result(self, call, rc);
 }
 
 bool api_may_restore(api_t *self, call_t *call, const restore_request_t *restore)
@@ -259,20 +258,7 @@ bool api_may_restore(api_t *self, call_t *call, const restore_request_t *restore
     if (must_check(self, call, &who, &rc) && rc == 0) {
         rc = rights_check_restoration(rights_of(self->rights), &who, NULL, restore);
     }
-    return accept_result(self, call, rc);
-}
-
-/* Keepalives do not go through the log, so this is their only check. */
-bool api_may_keep_alive(api_t *self, call_t *call, int64_t lease)
-{
-    principal_t who;
-    int rc = api_refresh_view(self);
-    if (rc == 0 && self->view->rights) {
-        const rights_t *rights = rights_of(self->view->rights);
-        rc = (int)api_identify(self, call, rights, &who);
-        rc = rc ? rc : rights_check_lease(rights, &who, ACCESS_WRITE, self->view->reader, lease);
-    }
-    return accept_result(self, call, rc);
+    return api_accept_result(self, call, rc);
 }
 
 /* ---- reads ---- */
@@ -303,7 +289,7 @@ static int check_read(const api_t *self, const call_t *call, const rights_t *rig
 bool api_may_read(api_t *self, call_t *call)
 {
     if (call->is_own || call->ops->needs == NEEDS_NOTHING || !self->view->rights) {
-        return accept_result(self, call, (int)api_resolve_key(self, call));
+        return api_accept_result(self, call, (int)api_resolve_key(self, call));
     }
     const rights_t *rights = rights_of(self->view->rights);
     principal_t who;
@@ -314,7 +300,7 @@ bool api_may_read(api_t *self, call_t *call)
                         tokens_index(self->core->users.tokens, bytes_slice(call->caller->token)) >
                             self->applied_index;
     return !((awaits_login || may_be_outdated(self, rc)) && api_recheck_read(self, call)) &&
-           accept_result(self, call, rc);
+           api_accept_result(self, call, rc);
 }
 
 static int check_watch(api_t *self, const call_t *call, const mvcc_interval_t *keys)

@@ -3,7 +3,8 @@
  * A request is held until the member has joined (api_join.c), and while the feature level is too low (api_level.c).
  *
  * A request also waits while its user is unknown: its token comes from a login that this member has not
- * applied, or the store is not open and no later check would catch the request.
+ * applied, or the store is not open and no later check would catch the request, or a stalled store keeps the gateway
+ * from reading a change of users.
  *
  * A token may name a log index or, as a JWT, an auth revision that this member has not reached. It then comes from a
  * member that is further ahead, or from another history, such as etcd before a migration or the cluster before a
@@ -327,8 +328,10 @@ static bool must_wait(api_t *self, call_t *call)
         return !self->store ||
                !call->ops->while_joining; /* status requests get the reason at once */
     }
+    bool has_old_users = self->core->stall.applier.count && !call->is_own;
     return api_awaits_level(self, call) ||
-           (depends_on_user(self, call) && (needs_store(self, call) || awaits_login(self, call)));
+           (depends_on_user(self, call) &&
+            (has_old_users || needs_store(self, call) || awaits_login(self, call)));
 }
 
 static void hold(api_t *self, call_t *call, bytes_t **message_p, size_t bytes)
@@ -388,7 +391,7 @@ static bool hold_until_ready(api_t *self, call_t *call, bytes_t **message_p)
 /* The call may end. If the message was not taken, the caller releases it with method_release_request. */
 static void dispatch(api_t *self, call_t *call, bytes_t **message_p)
 {
-    if ((self->store && !self->rights && !self->cfg.secret) ||
+    if ((self->store && !self->rights && !self->cfg.secret && !self->core->stall.applier.count) ||
         !hold_until_ready(self, call, message_p)) {
         take_request(self, call, message_p);
     }

@@ -83,7 +83,7 @@ static void settle_role(api_t *self, const Quoral__ConfigurationMember *me)
 void api_refresh_members(api_t *self)
 {
     member_tracking_t *members = &self->core->members;
-    if (!members->is_stale || !self->store) {
+    if (!members->is_stale || !api_can_read(self)) {
         return;
     }
     Quoral__Configuration *applied = NULL;

@@ -81,7 +81,7 @@ api_error_t api_check_read(api_t *self, caller_t *caller, slice_t key, bool is_p
 void api_revision_times(api_t *self, const int64_t *revisions, size_t n, uint64_t *times_ms)
 {
     memset(times_ms, 0, n * sizeof *times_ms);
-    if (!self->store || n == 0) {
+    if (n == 0 || !api_can_read(self)) {
         return;
     }
     int rc = api_refresh_view(self);

@@ -12,6 +12,9 @@ enum { KEYS_PER_US = LIMIT_TURN_KEYS / 1000 }; /* a turn's reads take about a mi
 bool api_has_reads(const api_t *self)
 {
     const api_core_t *core = self->core;
+    if (core->stall.is_stalled || core->stall.applier.count) {
+        return false;
+    }
     return core->clients.long_read_count ||
            (self->store && (core->reads_ready.count || core->clients.read_count));
 }
@@ -131,7 +134,7 @@ static void take_turns(api_t *self, size_t budget, bool *has_held_calls)
 bool api_serve_reads(api_t *self)
 {
     api_core_t *core = self->core;
-    if (!api_has_reads(self)) {
+    if (!api_has_reads(self) || !api_can_read(self)) {
         return false;
     }
     int rc = core->reads_ready.count || core->clients.read_count ? api_refresh_view(self) : 0;

@@ -516,7 +516,8 @@ static void check_slow_responses(api_t *self)
         next = LIST_NEXT(response, link);
         /* A move makes a count start over, so a response that is running keeps its view longer. */
         bool waits = response->call->phase != PHASE_READING;
-        if (self->now_us < response->moved_us + (waits && is_low ? CHECK_US : MOVE_US)) {
+        if (self->now_us < response->moved_us + (waits && is_low ? CHECK_US : MOVE_US) ||
+            !api_can_read(self)) {
             continue;
         }
         int rc = api_refresh_view(self);

@@ -49,6 +49,7 @@ static int read_move(api_t *self)
 
 int api_refresh_view(api_t *self)
 {
+    assert(self->store && self->core->stall.held == self->store);
     if (self->view && !self->core->view_stale) {
         return 0;
     }
@@ -78,6 +79,9 @@ int api_catch_up(api_t *self, int64_t revision)
     }
     if (self->revision >= revision) {
         return 0;
+    }
+    if (!api_can_read(self)) {
+        return API_IS_BEHIND;
     }
     self->core->view_stale = true;
     int rc = api_refresh_view(self);

@@ -32,7 +32,8 @@ static api_error_t timeout_error(const api_t *self, const call_t *call)
         return API_NOT_SECURED;
     }
     /* A held call that is in a list waits for a read index, so its token may be valid. */
-    if (call->held.count && self->store && call->phase == PHASE_ACTIVE) {
+    if (call->held.count && self->store && !self->core->stall.applier.count &&
+        call->phase == PHASE_ACTIVE) {
         return API_INVALID_AUTH_TOKEN; /* its login is not in this cluster's log */
     }
     if (!call->proposal && call->ops->timeout_error) {

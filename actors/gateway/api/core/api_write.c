@@ -55,12 +55,12 @@ int api_read_space(api_t *self, store_capacity_t *out)
                                      self->view->reader, out);
 }
 
-/* There is no limit below LEVEL_ALARMS, where each member would reject writes on its own. If reading fails, the next
- * read of the store stops the node. */
+/* There is no limit below LEVEL_ALARMS, where each member would reject writes on its own. While the store is
+ * stalled, the write window is the only limit. If reading fails, the next read of the store stops the node. */
 static uint64_t free_bytes(api_t *self)
 {
     store_capacity_t space;
-    if (!self->store || self->level < LEVEL_ALARMS || api_read_space(self, &space) < 0) {
+    if (self->level < LEVEL_ALARMS || !api_can_read(self) || api_read_space(self, &space) < 0) {
         return UINT64_MAX;
     }
     /* The full disk of a member that the cluster does not depend on must not stop writes. */
@@ -152,8 +152,8 @@ static bool asks_to_wait(const api_t *self, const alarm_t *alarm)
 static bool do_alarms_ask_to_wait(api_t *self)
 {
     alarms_t alarms = {0};
-    bool asks =
-        self->store && api_refresh_view(self) >= 0 && mvcc_alarms(self->view->reader, &alarms) == 0;
+    bool asks = api_can_read(self) && api_refresh_view(self) >= 0 &&
+                mvcc_alarms(self->view->reader, &alarms) == 0;
     for (size_t i = 0; asks && i < alarms.count; i++) {
         const alarm_t *alarm = &alarms.items[i];
         asks = alarm->type != ALARM_NOSPACE || asks_to_wait(self, alarm);
@@ -296,13 +296,12 @@ static void append_disk(disk_capacity_t disk, buf_t *out)
     }
 }
 
-void api_space_metrics(api_t *self, buf_t *out)
+static void append_space(api_t *self, buf_t *out)
 {
     alarms_t alarms = {0};
     store_capacity_t space;
-    if (self->store && api_read_space(self, &space) == 0 &&
-        mvcc_alarms(self->view->reader, &alarms) ==
-            0) { /* on errors, the next read stops the node */
+    /* On errors, the next read stops the node. */
+    if (api_read_space(self, &space) == 0 && mvcc_alarms(self->view->reader, &alarms) == 0) {
         append_bytes(out, "etcd_server_quota_backend_bytes",
                      "Storage quota in bytes, or -1 if there is no quota.", space.quota_bytes);
         append_bytes(out, "etcd_mvcc_db_total_size_in_bytes",
@@ -317,4 +316,15 @@ void api_space_metrics(api_t *self, buf_t *out)
         }
     }
     alarms_deinit(&alarms);
+}
+
+/* A stalled store repeats its last values, so that no alert about its size or alarms resolves. */
+void api_space_metrics(api_t *self, buf_t *out)
+{
+    buf_t *text = &self->core->space.metrics;
+    if (api_can_read(self)) {
+        buf_clear(text);
+        append_space(self, text);
+    }
+    buf_append(out, text->data, text->len);
 }

@@ -110,7 +110,11 @@ bool api_may_put(api_t *self, call_t *call, const put_request_t *put);
 bool api_may_delete(api_t *self, call_t *call, const delete_range_request_t *range);
 bool api_may_txn(api_t *self, call_t *call, const Etcdserverpb__TxnRequest *txn);
 bool api_may_restore(api_t *self, call_t *call, const restore_request_t *restore);
-bool api_may_keep_alive(api_t *self, call_t *call, int64_t lease);
+/* Checks a keepalive. If it is refused, the call has ended. If it is undecided, check it again when api_can_read. */
+typedef enum { RENEWAL_PERMITTED, RENEWAL_REFUSED, RENEWAL_UNDECIDED } renewal_check_t;
+renewal_check_t api_check_renewal(api_t *self, call_t *call, int64_t lease);
+/* Reports that the call grants a lease whose id no client knows yet, so that it has no keys. */
+void api_note_new_lease(api_t *self, const call_t *call, int64_t lease);
 /* Checks the client's permission to read from self->view. The core does so before `read`. */
 bool api_may_read(api_t *self, call_t *call);
 /* The `check_read` hook for methods that read the keys in call->range. */
@@ -201,10 +205,12 @@ void api_read_soon(api_t *self, call_t *call, bool serializable);
 bool api_awaits_revision(api_t *self, call_t *call);
 /* Makes the call a long read, whose `slice` hook runs round-robin until the call ends or leaves its list. */
 void api_read_activate(api_t *self, call_t *call);
-/* Updates self->view to include everything that the gateway knows is applied. The store must be open. Returns 0 or
- * < 0. */
+/* Returns true if the store is open, and can be read without blocking until the end of the turn. That is always so in
+ * a `read` or `slice` hook. If the store is stalled, turns follow at short intervals until it can be read. */
+bool api_can_read(api_t *self);
+/* Updates self->view to include everything that the gateway knows is applied. Needs api_can_read. Returns 0 or < 0. */
 int api_refresh_view(api_t *self) __attribute__((warn_unused_result));
-/* Reads the store's size and quota. The store must be open. Returns 0 or < 0. */
+/* Reads the store's size and quota. Needs api_can_read. Returns 0 or < 0. */
 int api_read_space(api_t *self, store_capacity_t *out) __attribute__((warn_unused_result));
 /* Stops the node because reading the store failed. Only valid during a step. */
 void api_broken(api_t *self, int error);

@@ -7,9 +7,9 @@
  * Each api_*.c file calls only those that follow it here:
  *
  *     the turn    api.c, pages, stop, behind, timeout, join, read, read_turns
- *     a request   admit, cut_off, level, write, propose, access, keys, logins, recheck
+ *     a request   admit, cut_off, level, write, propose, renewals, access, keys, logins, recheck
  *     the call    calls, write_turns, respond
- *     state       delay, members, siblings, load, state, whole_bytes, verdict
+ *     state       delay, members, siblings, load, state, stall, whole_bytes, verdict
  *
  * The exception is the third row: a queued write or a response can end its call, and a call that ends frees both. */
 #pragma once
@@ -52,6 +52,7 @@ typedef struct {
     size_t others_bytes;       /* the other gateways' part, as far as `left` accounts for it */
     call_list_t waiting;       /* writes that wait for space, in order of arrival */
     uint64_t retry_us;         /* when the first of them is tried again */
+    buf_t metrics;             /* the last text of api_space_metrics */
     bool is_disk;              /* the disk limits `left`, not the quota */
 } write_space_t;
 
@@ -156,6 +157,24 @@ typedef struct {
     const recheck_waiter_t *resumed; /* NULL outside a pass */
 } recheck_t;
 
+typedef struct {
+    msg_t **items; /* oldest first */
+    size_t count, capacity;
+} deferred_messages_t;
+
+typedef struct {
+    shared_t *held;  /* the store that cannot switch memtables in this turn, or NULL */
+    bool is_stalled; /* the last attempt to hold it has failed */
+    bool has_ended;  /* since the last api_resume_after_stall */
+    deferred_messages_t applier, watch;
+} stall_state_t;
+
+/* Maps from lease ids to the names (bytes_t) of the users that may renew them. */
+typedef struct {
+    id_map_t recent, older;
+    uint64_t generation; /* of the rights that they were checked against */
+} renewals_t;
+
 struct api_core {
     const api_method_t *methods;
     const api_service_t *const *services;
@@ -183,6 +202,7 @@ struct api_core {
 
     /* Admission. */
     access_state_t users;
+    renewals_t renewals;
     join_state_t join;
     recheck_t recheck;
     call_list_t level_waiters; /* held until the feature level rises */
@@ -215,6 +235,7 @@ struct api_core {
     call_list_t reads_ready;
     uint64_t read_progress_us; /* when reads were last served */
 
+    stall_state_t stall;
     responses_t responses;
     sibling_state_t siblings;
 };
@@ -222,6 +243,22 @@ struct api_core {
 /* ---- api_state.c ---- */
 /* Runs the `event` hook of all services. */
 void api_notify(api_t *self, api_event_t event);
+/* Returns true if the gateway's rights include the change of users at this log index. */
+static inline bool api_has_loaded_users(const api_t *self, uint64_t index)
+{
+    return index > 0 && index <= self->core->users.loaded_index;
+}
+
+/* ---- api_stall.c ---- */
+/* Returns true, and takes the message's content, if it has to wait for the store. */
+bool api_defer_message(api_t *self, msg_t *msg);
+/* Passes on the deferred messages that no longer have to wait. Returns true if a stall has ended. */
+bool api_resume_after_stall(api_t *self, void (*handle)(api_t *, msg_t *));
+uint64_t api_stall_deadline(const api_t *self);
+void api_stall_deinit(api_t *self);
+
+/* ---- api_renewals.c ---- */
+void api_forget_renewals(api_t *self);
 
 /* ---- api_siblings.c ---- */
 void api_siblings_init(api_t *self);
@@ -305,6 +342,8 @@ slice_t api_caller_fields(api_t *self, const call_t *call);
 void api_deny(api_t *self, call_t *call, api_error_t error);
 /* Checks the method's `needs` while authentication is enabled. Returns false if the call has failed. */
 bool api_admits(api_t *self, call_t *call);
+/* Returns true if `rc` is 0. An api_error_t fails the call, and a value below 0 stops the node. */
+bool api_accept_result(api_t *self, call_t *call, int rc);
 void api_access_deinit(api_t *self);
 
 /* ---- api_keys.c; without --secret, these do nothing ---- */

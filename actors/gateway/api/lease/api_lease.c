@@ -65,6 +65,7 @@ typedef struct {
 
 typedef struct {
     lease_asks_t asks;
+    lease_asks_t unchecked; /* keepalives whose permission check waits for the store */
     overdue_t overdue;
     prng_t prng; /* for lease ids */
 } lease_service_t;
@@ -119,6 +120,9 @@ void api_on_lease_grant(api_t *self, call_t *call, request_t *request)
     while (grant.id == 0) {
         grant.id = (int64_t)(prng_next(&service->prng) >> 1);
     }
+    if (request->lease_grant.id == 0) {
+        api_note_new_lease(self, call, grant.id);
+    }
     bytes_t *encoded = encode_grant(&grant);
     api_write(self, call, OP_LEASE_GRANT, bytes_slice(encoded), API_LEASE_COST);
     bytes_unref(&encoded);
@@ -131,9 +135,8 @@ void api_on_lease_revoke(api_t *self, call_t *call, request_t *request)
 
 /* ---- questions ---- */
 
-static void ask(lease_service_t *service, uint64_t request_id, lease_op_t op, int64_t id)
+static void ask(lease_asks_t *asks, uint64_t request_id, lease_op_t op, int64_t id)
 {
-    lease_asks_t *asks = &service->asks;
     asks->items = xgrow(asks->items, &asks->capacity, asks->count + 1, sizeof *asks->items);
     asks->items[asks->count++] = (msg_lease_ask_t){.req_id = request_id, .op = op, .id = id};
     asks->local += op == LEASE_OP_LIST;
@@ -156,9 +159,26 @@ static bool may_list(const api_t *self, const lease_asks_t *asks)
             memory_admits(self->cfg.memory, 0, bytes));
 }
 
+static void check_keep_alives(api_t *self, lease_service_t *service)
+{
+    lease_asks_t *unchecked = &service->unchecked;
+    if (unchecked->count == 0 || !api_can_read(self)) {
+        return;
+    }
+    for (size_t i = 0; i < unchecked->count; i++) {
+        const msg_lease_ask_t *item = &unchecked->items[i];
+        call_t *call = api_find_request(self, item->req_id);
+        if (call && api_check_renewal(self, call, item->id) == RENEWAL_PERMITTED) {
+            ask(&service->asks, item->req_id, item->op, item->id);
+        }
+    }
+    unchecked->count = unchecked->live_count = 0;
+}
+
 static void flush(api_t *self, void *state)
 {
     lease_service_t *service = state;
+    check_keep_alives(self, service);
     lease_asks_t *asks = &service->asks;
     bool is_led = self->role.leader != 0 && self->now_us >= asks->retry_us;
     if (asks->count == 0 || (!is_led && asks->local == 0)) {
@@ -218,7 +238,7 @@ static void ask_for_reply(api_t *self, call_t *call, lease_op_t op, int64_t id)
 {
     lease_service_t *service = call->service;
     drop_orphans(self, &service->asks);
-    ask(service, api_request_id(self, call), op, id);
+    ask(&service->asks, api_request_id(self, call), op, id);
 }
 
 void api_on_time_to_live(api_t *self, call_t *call, request_t *request)
@@ -285,7 +305,9 @@ static void send_overdue_renewals(api_t *self, call_t *call)
 
 void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
 {
-    if (self->rights && !api_may_keep_alive(self, call, request->lease.id)) {
+    renewal_check_t check =
+        self->rights ? api_check_renewal(self, call, request->lease.id) : RENEWAL_PERMITTED;
+    if (check == RENEWAL_REFUSED) {
         return;
     }
     if (!call->state) {
@@ -302,7 +324,8 @@ void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
     if (!api_may_keep(self, call, KEEP_ALIVE_BYTES)) {
         return;
     }
-    drop_orphans(self, &service->asks);
+    lease_asks_t *asks = check == RENEWAL_PERMITTED ? &service->asks : &service->unchecked;
+    drop_orphans(self, asks);
     stream->items =
         xgrow(stream->items, &stream->capacity, stream->count + 1, sizeof *stream->items);
     pending_keep_alive_t *item = &stream->items[stream->count++];
@@ -310,7 +333,7 @@ void api_on_keep_alive(api_t *self, call_t *call, request_t *request)
                                    .since_us = self->now_us,
                                    .revision = self->revision,
                                    .id = request->lease.id};
-    ask(service, item->request_id, LEASE_OP_KEEPALIVE, request->lease.id);
+    ask(asks, item->request_id, LEASE_OP_KEEPALIVE, request->lease.id);
     if (stream->count == 1) {
         api_set_timeout(self, call, self->now_us);
     }
@@ -407,7 +430,7 @@ static void on_answer(api_t *self, lease_service_t *service, msg_lease_answer_t 
     bool awaits_next = answer->error == API_LEADER_CHANGED && !(call->flags & CALL_REQUIRE_LEADER);
     /* The lease actor cannot tell clients apart, so its refusal may hit one that has asked for little. */
     if (awaits_next || answer->error == API_NO_LEADER || answer->error == API_TOO_MANY_REQUESTS) {
-        ask(service, answer->req_id, answer->op, answer->id);
+        ask(&service->asks, answer->req_id, answer->op, answer->id);
         service->asks.retry_us = self->now_us + API_LEADER_RETRY_US;
         return;
     }
@@ -509,6 +532,7 @@ static void destroy(api_t *self, void *state)
     (void)self;
     lease_service_t *service = state;
     free(service->asks.items);
+    free(service->unchecked.items);
 }
 
 const api_service_t api_lease_service = {.state_size = sizeof(lease_service_t),

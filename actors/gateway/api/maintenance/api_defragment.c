@@ -26,6 +26,7 @@ static void begin(api_t *self, defragment_t *defragment)
     outbox_log(self->out, LEVEL_INFO, "starting defragment",
                LOG_FIELDS(log_u64("current-db-size-bytes", kv_size_bytes(kv))));
     metrics_set(self->metrics, METRIC_DEFRAG_INFLIGHT, 1);
+    api_release_store(self);
     kv_defragment(kv);
     defragment->poll_us = self->now_us + POLL_US;
 }
@@ -61,7 +62,7 @@ static void end(api_t *self, defragment_t *defragment, int result)
 
 void api_run_defragment(api_t *self, defragment_t *defragment)
 {
-    if (defragment->store && self->now_us >= defragment->poll_us) {
+    if (defragment->store && self->now_us >= defragment->poll_us && api_can_read(self)) {
         int result = kv_defragmented(shared_object(defragment->store));
         if (result < 0) {
             api_broken(self, result);
@@ -70,7 +71,7 @@ void api_run_defragment(api_t *self, defragment_t *defragment)
         }
     }
     /* A run that another gateway has started may already have passed what was deleted before these calls. */
-    if (!defragment->store && defragment->next.count && self->store &&
+    if (!defragment->store && defragment->next.count && api_can_read(self) &&
         kv_defragmented(shared_object(self->store)) != KV_LATER) {
         begin(self, defragment);
     }

@@ -128,7 +128,7 @@ static void append_unreported_alarms(api_t *self, uint64_t member_id, bool is_mi
                                      buf_t *fields)
 {
     bool is_this_member = member_id == self->cfg.member_id;
-    if (!self->members || !self->store || !(is_missing || is_this_member)) {
+    if (!self->members || !(is_missing || is_this_member) || !api_can_read(self)) {
         return;
     }
     alarms_t alarms = {0};

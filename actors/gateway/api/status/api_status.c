@@ -124,7 +124,7 @@ void api_on_native_member(api_t *self, call_t *call, request_t *request)
     (void)request;
     buf_t out = {0};
     store_capacity_t room = {.quota_bytes = self->cfg.quota.quota_bytes};
-    if (self->store && api_read_space(self, &room) < 0) {
+    if (api_can_read(self) && api_read_space(self, &room) < 0) {
         room.quota_bytes = 0; /* the next read of the store ends the node */
     }
     buf_field_bytes(&out, PB_NATIVE_MEMBER_RESPONSE_VERSION, slice_str(QUORAL_VERSION));

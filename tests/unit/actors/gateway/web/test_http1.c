@@ -196,6 +196,15 @@ TEST(a_member_in_conflict_is_alive_but_not_ready)
     assert_non_null(strstr(get(rig, "/livez"), "200 OK"));
 }
 
+TEST(a_member_whose_store_is_stalled_is_alive_but_not_ready)
+{
+    rig_t *rig = *state;
+    rig->api.is_stalled = rig->api.hold = true;
+    assert_non_null(strstr(get(rig, "/livez"), "200 OK"));
+    assert_non_null(strstr(get(rig, "/health?serializable=true"), "200 OK"));
+    assert_string_equal(get(rig, "/readyz/serializable_read"), "");
+}
+
 TEST(a_member_that_copies_etcd_is_ready_only_for_probes_that_exclude_the_migration)
 {
     rig_t *rig = *state;

@@ -717,3 +717,199 @@ TEST(a_write_that_a_change_of_users_overtook_is_proposed_again_if_its_credential
         assert_true(api_rig_call(rig, call)->finished && api_rig_call(rig, call)->code == GRPC_OK);
     }
 }
+
+/* ---- a stalled store; api_refresh_view asserts that nothing reads it ---- */
+
+static uint64_t start(api_rig_t *rig, method_t method, const caller_sample_t *who)
+{
+    buf_t request = {0};
+    uint64_t call = api_rig_begin_as(rig, method, who->token, who->common_name);
+    write_request(&request, method, false);
+    api_rig_send_bytes(rig, call, request.data, request.len);
+    buf_deinit(&request);
+    serve(rig);
+    return call;
+}
+
+static bool renews(api_rig_t *rig, int who)
+{
+    return api_rig_call(rig, start(rig, METHOD_LEASE_KEEP_ALIVE, &callers[who]))->count == 1;
+}
+
+/* A real switch would wait for the end of the turn. */
+static void begin_stall(api_rig_t *rig)
+{
+    api_rig_turn(rig);
+    kv_memory_stall(rig->kv, true);
+}
+
+static void end_stall(api_rig_t *rig)
+{
+    uint64_t due_us = api_ops.deadline(rig->api);
+    assert_in_range(due_us, rig->core.now_us + 1, rig->core.now_us + 50000);
+    kv_memory_stall(rig->kv, false);
+    rig->core.now_us = due_us;
+    serve(rig);
+}
+
+TEST(a_stall_changes_no_permission)
+{
+    api_rig_t *rig = *state;
+    for (size_t i = 0; i < sizeof matrix / sizeof *matrix; i++) {
+        for (int who = 0; who < CALLERS; who++) {
+            begin_stall(rig);
+            uint64_t call = start(rig, matrix[i].method, &callers[who]);
+            kv_memory_stall(rig->kv, false);
+            serve(rig);
+            assert_int_equal(refusal_of(rig, call, matrix[i].method), matrix[i].expected[who]);
+            api_call_cancel(rig->api, call);
+            serve(rig);
+        }
+    }
+}
+
+TEST(a_read_waits_for_the_end_of_a_stall)
+{
+    api_rig_t *rig = *state;
+    begin_stall(rig);
+    uint64_t call = start(rig, METHOD_RANGE, &callers[READER]);
+    api_rig_expect_open(rig, call);
+    end_stall(rig);
+    api_rig_free_message(
+        api_rig_expect_answer(rig, call, &etcdserverpb__range_response__descriptor));
+}
+
+TEST(a_stall_keeps_the_metrics_of_the_store)
+{
+    api_rig_t *rig = *state;
+    buf_t before = {0}, during = {0};
+    api_space_metrics(rig->api, &before);
+    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us); /* for releasing the store */
+    begin_stall(rig);
+    api_space_metrics(rig->api, &during);
+    assert_true(before.len > 0 && slice_equal(buf_slice(&before), buf_slice(&during)));
+    buf_deinit(&before);
+    buf_deinit(&during);
+}
+
+TEST(during_a_stall_a_lease_is_renewed_by_root_and_by_its_last_user)
+{
+    api_rig_t *rig = *state;
+    assert_true(renews(rig, WRITER));
+    begin_stall(rig);
+    assert_true(renews(rig, WRITER));
+    assert_true(renews(rig, ROOT));
+    uint64_t other = start(rig, METHOD_LEASE_KEEP_ALIVE, &callers[READER]);
+    api_rig_expect_open(rig, other);
+    end_stall(rig);
+    api_rig_expect_error(rig, other, API_PERMISSION_DENIED);
+}
+
+TEST(a_first_renewal_waits_for_the_end_of_a_stall)
+{
+    api_rig_t *rig = *state;
+    begin_stall(rig);
+    uint64_t call = start(rig, METHOD_LEASE_KEEP_ALIVE, &callers[WRITER]);
+    api_rig_expect_open(rig, call);
+    end_stall(rig);
+    assert_int_equal(api_rig_call(rig, call)->count, 1);
+}
+
+/* Grants a lease, and returns whether its user can renew it during a stall. */
+static bool renews_new_lease(api_rig_t *rig, int64_t id)
+{
+    Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    grant.id = id;
+    api_rig_send(rig, api_rig_begin_as(rig, METHOD_LEASE_GRANT, callers[READER].token, NULL),
+                 &grant);
+    Etcdserverpb__InternalRaftRequest *entry = next_proposal(rig);
+    Etcdserverpb__LeaseKeepAliveRequest renewal = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
+    renewal.id = entry->lease_grant->id;
+    api_rig_free_message(entry);
+    begin_stall(rig);
+    uint64_t call = api_rig_begin_as(rig, METHOD_LEASE_KEEP_ALIVE, callers[READER].token, NULL);
+    api_rig_send(rig, call, &renewal);
+    serve(rig);
+    kv_memory_stall(rig->kv, false);
+    return api_rig_call(rig, call)->count == 1;
+}
+
+TEST(a_grant_counts_as_a_renewal_unless_it_names_the_lease)
+{
+    assert_true(renews_new_lease(*state, 0));
+    assert_false(renews_new_lease(*state, LEASE));
+}
+
+TEST(a_refused_renewal_is_not_remembered)
+{
+    api_rig_t *rig = *state;
+    assert_true(renews(rig, WRITER));
+    begin(rig);
+    bool existed = false;
+    mvcc_put_t put = {.key = slice_str("b/x"), .lease = LEASE};
+    assert_int_equal(mvcc_put(rig->mvcc, &put, NULL, &existed), 0);
+    commit(rig, 9);
+    assert_false(renews(rig, WRITER));
+    begin_stall(rig);
+    assert_false(renews(rig, WRITER));
+}
+
+TEST(a_change_of_users_makes_the_gateway_forget_renewals)
+{
+    api_rig_t *rig = *state;
+    assert_true(renews(rig, WRITER));
+    begin(rig);
+    put_user(rig, "writer", NULL);
+    commit(rig, 10);
+    serve(rig);
+    begin_stall(rig);
+    assert_false(renews(rig, WRITER));
+}
+
+TEST(a_revocation_that_cannot_be_read_holds_requests_and_events)
+{
+    api_rig_t *rig = *state;
+    assert_true(renews(rig, WRITER));
+    uint64_t watch = start(rig, METHOD_WATCH, &callers[READER]);
+    send_watch_item(rig, watch, WATCH_ITEM_CREATED);
+    api_rig_turn(rig);
+    api_rig_free_message(api_rig_next(rig, watch, &etcdserverpb__watch_response__descriptor));
+    begin_stall(rig);
+    begin(rig);
+    put_user(rig, "reader", NULL);
+    put_user(rig, "writer", NULL);
+    commit(rig, 10);
+    send_watch_item(rig, watch, WATCH_ITEM_EVENTS);
+    uint64_t renewal = start(rig, METHOD_LEASE_KEEP_ALIVE, &callers[WRITER]);
+    uint64_t permitted = start(rig, METHOD_LEASE_KEEP_ALIVE, &callers[ROOT]);
+    api_rig_expect_open(rig, watch);
+    api_rig_expect_open(rig, renewal);
+    end_stall(rig);
+    api_rig_expect_error(rig, renewal, API_PERMISSION_DENIED);
+    assert_int_equal(api_rig_call(rig, permitted)->count, 1);
+    while (api_rig_call(rig, watch)->seen < api_rig_call(rig, watch)->count) {
+        Etcdserverpb__WatchResponse *response =
+            api_rig_next(rig, watch, &etcdserverpb__watch_response__descriptor);
+        assert_int_equal(response->n_events, 0);
+        api_rig_free_message(response);
+    }
+}
+
+TEST(an_outdated_write_is_proposed_again_after_a_stall)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = api_rig_begin_as(rig, METHOD_PUT, callers[WRITER].token, NULL);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    put.key = rig_text("a/x");
+    api_rig_send(rig, call, &put);
+    Etcdserverpb__InternalRaftRequest *entry = next_proposal(rig);
+    begin_stall(rig);
+    begin(rig);
+    commit_silently(rig, 10);
+    apply_proposal(rig, entry, API_AUTH_OLD_REVISION);
+    assert_null(next_proposal(rig));
+    kv_memory_stall(rig->kv, false);
+    entry = next_proposal(rig);
+    assert_int_equal(entry->header->auth_revision, 10);
+    api_rig_free_message(entry);
+}
