@@ -65,7 +65,11 @@ static uint32_t request_three_voters(sim_t *sim)
 {
     operator_set_voters(sim, 3);
     join_run_for(sim, SECOND_US);
-    return join_committed(sim)->voters;
+    Quoral__Configuration *newest =
+        join_configuration_decode(bytes_slice(machine_of(&sim->members[0])->configuration));
+    uint32_t target = newest->voters;
+    quoral__configuration__free_unpacked(newest, NULL);
+    return target;
 }
 
 void operator_grow_from_one(sim_t *sim)
