@@ -77,7 +77,7 @@ static int exit_code(const locked_run_t *self, watchdog_result_t result)
     return cli_report(cli, WIFEXITED(status) ? WEXITSTATUS(status) : 255, exec_status_text(status));
 }
 
-static int report(const locked_run_t *self, watchdog_result_t result)
+static int report(const locked_run_t *self, watchdog_result_t result, bool was_lost)
 {
     cli_session_t *session = self->session;
     const char *reason = session->holding.lost   ? session->holding.lost
@@ -87,7 +87,8 @@ static int report(const locked_run_t *self, watchdog_result_t result)
         fprintf(session->cli->err, "Warning: %s, so the command was stopped\n", reason);
     }
     int code = exit_code(self, result);
-    if (result.has_fired ? code == EXIT_DONE : cli_session_is_lost(session)) {
+    was_lost |= session->holding.lost || session->renewer.gone;
+    if (result.has_fired ? code == EXIT_DONE : was_lost) {
         return cli_fail(session->cli, code ? code : EXIT_ERROR,
                         "the lock was lost while the command was running: %s", reason);
     }
@@ -115,8 +116,9 @@ int cli_session_run(cli_session_t *self, const cli_locked_command_t *command)
         return cli_fail(self->cli, EXIT_ERROR, "fork: %s", strerror(errno));
     }
     watchdog_result_t result = supervise(&run);
+    bool was_lost = cli_session_is_lost(self); /* the deadline may pass during the check */
     if (!result.has_fired) {
         cli_session_check_now(self); /* the last check may be a third of the TTL old */
     }
-    return report(&run, result);
+    return report(&run, result, was_lost);
 }

@@ -197,3 +197,11 @@ def test_a_command_may_outlive_its_lease_while_quoralctl_stays_idle(client, ctl,
     assert holder.process.returncode == expected
     assert "finished\n" in holder.read() and "Error: the lock was lost while the command was running" in holder.text
     assert usage.ru_utime + usage.ru_stime < 0.3  # CPU time: a busy loop would use up to two seconds
+
+
+@pytest.mark.hunt
+def test_an_outage_after_the_command_has_exited_is_no_loss(member, ctl):
+    """The last check of the key outlasts the lease."""
+    holder = with_errors(*bound(ctl, "late", 15, "kill -STOP %d" % member.process.pid, flags=["--command-timeout=17s"]))
+    holder.process.wait(2 * support.PATIENCE_S)
+    assert "was lost" not in holder.read()
