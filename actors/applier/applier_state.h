@@ -77,7 +77,7 @@ typedef struct {
     auth_state_t state;
     uint64_t
         changed; /* index of the last entry that has changed any of it; 0: there are no users */
-    shared_t *rights;     /* rights_t; NULL: not compiled since */
+    shared_t *rights;     /* rights_t; NULL until they are needed */
     principal_t who;      /* of the open entry */
     denial_t denial;      /* what that entry lacks, if it is denied */
     bool is_own;          /* a member has proposed it by itself */
@@ -282,7 +282,7 @@ int apply_auth(applier_t *self, const envelope_t *envelope, answer_t *answer);
 int users_delete_role(applier_t *self, slice_t role) __attribute__((warn_unused_result));
 /* Sets *rights to the current ones, which are valid until the next change. Returns 0 or < 0. */
 int users_rights(applier_t *self, const rights_t **rights) __attribute__((warn_unused_result));
-/* Call this before a span is committed. If users or roles have changed after `since_index`, it compiles the rights for
+/* Call this before a span is committed. If users or roles have changed after `since_index`, it offers the rights to
  * the gateways. Returns 0 or < 0. */
 int users_share_rights(applier_t *self, uint64_t since_index) __attribute__((warn_unused_result));
 /* Returns 0, API_CREDENTIAL_REFUSED if the entry's credential was revoked after its admission, or < 0. */
@@ -291,8 +291,15 @@ int users_check_credential(applier_t *self, const envelope_t *envelope)
 int users_bump_revision(applier_t *self) __attribute__((warn_unused_result));
 /* Appends the user's row. First clears the fields that older members would drop at the current feature level. */
 void users_encode(const applier_t *self, auth_user_t *user, buf_t *row);
-/* Calls `edit` for every user, and saves those for which it returns true. Returns 0 or < 0. */
+/* Writes a user's or role's row, or deletes it if `row` is NULL, and updates the rights. The applier must not change
+ * these rows in any other way. Returns 0 or < 0. */
+int users_set_row(applier_t *self, auth_kind_t kind, slice_t name, const slice_t *row)
+    __attribute__((warn_unused_result));
+/* These call `edit` for every user, or for one if it exists, and save those for which it returns true. They return 0 or
+ * < 0. */
 typedef bool (*user_edit_fn)(void *context, auth_user_t *user);
+int users_edit_one(applier_t *self, slice_t name, user_edit_fn edit, void *context)
+    __attribute__((warn_unused_result));
 int users_edit_all(applier_t *self, user_edit_fn edit, void *context)
     __attribute__((warn_unused_result));
 

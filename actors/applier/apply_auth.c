@@ -46,7 +46,7 @@ static int save(applier_t *self, auth_kind_t kind, slice_t name, auth_row_t *loa
     } else {
         auth_role_encode(&loaded->role, &row);
     }
-    int rc = mvcc_auth_put(self->mvcc, kind, name, buf_slice(&row));
+    int rc = users_set_row(self, kind, name, &(slice_t){row.data, row.len});
     buf_deinit(&row);
     return rc;
 }
@@ -184,9 +184,9 @@ static int delete_user(applier_t *self, const auth_change_t *request, answer_t *
     if (rc) {
         return rc;
     }
-    mvcc_auth_delete(self->mvcc, AUTH_USER, name);
+    rc = users_set_row(self, AUTH_USER, name, NULL);
     users_note_tokens(self, TOKENS_OF_USER, name, slice(NULL, 0));
-    return users_bump_revision(self);
+    return rc ? rc : users_bump_revision(self);
 }
 
 static int change_password(applier_t *self, const auth_change_t *request, answer_t *answer)
@@ -284,6 +284,22 @@ static bool drop_deleted_role(void *role, auth_user_t *user)
     return drop_role(user, *(const slice_t *)role);
 }
 
+/* The rights know the role's users, but only while authentication is enabled. */
+static int revoke_from_all(applier_t *self, slice_t role)
+{
+    if (!self->users.state.is_enabled) {
+        return users_edit_all(self, drop_deleted_role, &role);
+    }
+    const rights_t *rights = NULL;
+    slice_t user;
+    int rc = users_rights(self, &rights);
+    while (rc == 0 && rights_find_holder(rights, role, &user)) {
+        rc = users_edit_one(self, user, drop_deleted_role, &role);
+        rc = rc ? rc : users_rights(self, &rights);
+    }
+    return rc;
+}
+
 int users_delete_role(applier_t *self, slice_t role)
 {
     if (self->users.state.is_enabled && equals_text(role, ROLE_ROOT)) {
@@ -292,12 +308,9 @@ int users_delete_role(applier_t *self, slice_t role)
     auth_row_t loaded;
     int rc = load(self, AUTH_ROLE, role, &loaded);
     unload(&loaded);
-    rc = rc ? rc : users_edit_all(self, drop_deleted_role, &role);
-    if (rc) {
-        return rc;
-    }
-    mvcc_auth_delete(self->mvcc, AUTH_ROLE, role);
-    return users_bump_revision(self);
+    rc = rc ? rc : revoke_from_all(self, role);
+    rc = rc ? rc : users_set_row(self, AUTH_ROLE, role, NULL);
+    return rc ? rc : users_bump_revision(self);
 }
 
 static int delete_role(applier_t *self, const auth_change_t *request, answer_t *answer)

@@ -18,7 +18,7 @@ static int save_user(applier_t *self, slice_t name, auth_user_t *user)
 {
     buf_t row = {0};
     users_encode(self, user, &row);
-    int rc = mvcc_auth_put(self->mvcc, AUTH_USER, name, buf_slice(&row));
+    int rc = users_set_row(self, AUTH_USER, name, &(slice_t){row.data, row.len});
     buf_deinit(&row);
     return rc;
 }
@@ -55,7 +55,7 @@ static int create_root_role(applier_t *self)
     if (rc == KV_ABSENT) {
         buf_t row = {0};
         auth_role_encode(&role, &row);
-        rc = mvcc_auth_put(self->mvcc, AUTH_ROLE, role.name, buf_slice(&row));
+        rc = users_set_row(self, AUTH_ROLE, role.name, &(slice_t){row.data, row.len});
         buf_deinit(&row);
     }
     return rc;
@@ -116,37 +116,27 @@ int apply_secure(applier_t *self, slice_t request, outbox_t *out)
 
 /* ---- adding ---- */
 
-typedef struct {
-    const credential_t *added;
-    size_t stored_count;
-} duplicate_search_t;
-
-/* Equal TLS keys have equal IDs. */
-static int find_duplicate(void *context, slice_t name, slice_t row)
+static bool is_taken(const rights_t *rights, const credential_t *credential, credential_name_t kind)
 {
-    (void)name;
-    duplicate_search_t *search = context;
-    auth_user_t user;
-    int rc = auth_user_decode(row, &user);
-    for (size_t i = 0; rc == 0 && i < user.credential_count; i++) {
-        const credential_t *stored = &user.credentials[i];
-        if (memcmp(stored->tls_key, search->added->tls_key, CREDENTIAL_ID_BYTES) == 0 ||
-            memcmp(stored->curve_key, search->added->curve_key, CREDENTIAL_KEY_BYTES) == 0) {
-            rc = API_CREDENTIAL_EXISTS;
-        }
-    }
-    search->stored_count += user.credential_count;
-    auth_user_deinit(&user);
-    return rc;
+    char name[CREDENTIAL_NAME_SIZE];
+    credential_name(kind, credential_key(credential, kind), name);
+    return rights_find_credential(rights, slice_str(name));
 }
 
-/* A client does not prove that it holds the CURVE key, so a duplicate could take over another user's connections. The
- * rows are read directly, because compiling all permissions for each new credential would be slow. */
+/* A client does not prove that it holds the CURVE key, so a duplicate could take over another user's connections. Equal
+ * TLS keys have equal IDs. */
 static int check_new(applier_t *self, const credential_t *credential)
 {
-    duplicate_search_t search = {.added = credential};
-    int rc = mvcc_auth_each(mvcc_reader(self->mvcc), AUTH_USER, find_duplicate, &search);
-    return rc == 0 && search.stored_count >= LIMIT_CREDENTIALS ? API_TOO_MANY_CREDENTIALS : rc;
+    const rights_t *rights = NULL;
+    int rc = users_rights(self, &rights);
+    if (rc) {
+        return rc;
+    }
+    if (is_taken(rights, credential, CREDENTIAL_BY_ID) ||
+        is_taken(rights, credential, CREDENTIAL_BY_CURVE)) {
+        return API_CREDENTIAL_EXISTS;
+    }
+    return rights_credential_count(rights) >= LIMIT_CREDENTIALS ? API_TOO_MANY_CREDENTIALS : 0;
 }
 
 int apply_credential_add(applier_t *self, const auth_change_t *request, answer_t *answer)
@@ -188,9 +178,6 @@ typedef struct {
 static bool drop_matching(void *context, auth_user_t *user)
 {
     revocation_t *revocation = context;
-    if (revocation->user.len && !slice_equal(revocation->user, user->name)) {
-        return false;
-    }
     size_t count = user->credential_count;
     user->credential_count = 0;
     for (size_t i = 0; i < count; i++) {
@@ -210,6 +197,21 @@ static bool drop_matching(void *context, auth_user_t *user)
     return user->credential_count < count;
 }
 
+/* The rights know whose an ID is, but only while authentication is enabled. */
+static int revoke_matching(applier_t *self, revocation_t *revocation)
+{
+    if (revocation->user.len) {
+        return users_edit_one(self, revocation->user, drop_matching, revocation);
+    }
+    if (!self->users.state.is_enabled) {
+        return users_edit_all(self, drop_matching, revocation);
+    }
+    const rights_t *rights = NULL;
+    int rc = users_rights(self, &rights);
+    const user_credential_t *found = rc ? NULL : rights_find_credential(rights, revocation->id);
+    return found ? users_edit_one(self, found->user, drop_matching, revocation) : rc;
+}
+
 int apply_credential_revoke(applier_t *self, const auth_change_t *request, answer_t *answer)
 {
     revocation_t revocation = {.id = request->field[PB_NATIVE_CREDENTIAL_REVOKE_REQUEST_ID],
@@ -218,7 +220,7 @@ int apply_credential_revoke(applier_t *self, const auth_change_t *request, answe
     if (revocation.id.len == 0 && revocation.user.len == 0) {
         return API_CREDENTIAL_NOT_FOUND;
     }
-    int rc = users_edit_all(self, drop_matching, &revocation);
+    int rc = revoke_matching(self, &revocation);
     if (rc == 0 && answer->body.len == 0) {
         return revocation.has_matched_built_in ? API_CREDENTIAL_BUILT_IN : API_CREDENTIAL_NOT_FOUND;
     }

@@ -57,10 +57,10 @@ static int replace_user(applier_t *self, slice_t name, slice_t row)
     if (rc == 0 && (row.len || is_needed || user.credential_count)) {
         buf_t encoded = {0};
         auth_user_encode(&user, &encoded);
-        rc = mvcc_auth_put(self->mvcc, AUTH_USER, name, buf_slice(&encoded));
+        rc = users_set_row(self, AUTH_USER, name, &(slice_t){encoded.data, encoded.len});
         buf_deinit(&encoded);
     } else if (rc == 0) {
-        mvcc_auth_delete(self->mvcc, AUTH_USER, name);
+        rc = users_set_row(self, AUTH_USER, name, NULL);
     }
     auth_user_deinit(&user);
     auth_user_deinit(&old);
@@ -75,7 +75,7 @@ static int add_new(applier_t *self, slice_t fields)
     for (slice_t rest = fields; rc == 0 && migrate_request_next(&rest, ROLES, &row);) {
         auth_role_t role;
         rc = auth_role_decode(row, &role);
-        rc = rc ? rc : mvcc_auth_put(self->mvcc, AUTH_ROLE, role.name, row);
+        rc = rc ? rc : users_set_row(self, AUTH_ROLE, role.name, &row);
         auth_role_deinit(&role);
     }
     for (slice_t rest = fields; rc == 0 && migrate_request_next(&rest, USERS, &row);) {

@@ -64,9 +64,8 @@ int users_rights(applier_t *self, const rights_t **rights)
     return rc;
 }
 
-/* Compiling takes time in proportion to all users and roles. If gateways did it, they would never keep up with a series
- * of changes: each connection that they serve would find a newer revision, and keepalives would wait for all of them.
- * Compiling in the applier limits the rate of changes instead, and keepalives rarely wait for the applier. */
+/* Only the applier knows which rows have changed. Gateways would have to compile all users and roles, and would never
+ * keep up with a series of changes. */
 int users_share_rights(applier_t *self, uint64_t since_index)
 {
     if (self->users.changed <= since_index || self->restore.phase != RESTORE_SERVING) {
@@ -80,37 +79,13 @@ int users_share_rights(applier_t *self, uint64_t since_index)
     return rc;
 }
 
-/* Returns 0 if the entry's user has its credential, KV_ABSENT if not, or < 0. */
-static int find_own_credential(applier_t *self, const envelope_t *envelope)
-{
-    kv_value_t row = {0};
-    auth_user_t user = {0};
-    int rc = mvcc_auth_get(mvcc_reader(self->mvcc), AUTH_USER, envelope->user, &row);
-    rc = rc ? rc : auth_user_decode(kv_value_slice(&row), &user);
-    bool is_found = false;
-    for (size_t i = 0; rc == 0 && !is_found && i < user.credential_count; i++) {
-        char id[CREDENTIAL_ID_TEXT + 1];
-        credential_id(&user.credentials[i], id);
-        is_found = slice_equal(slice_str(id), envelope->credential);
-    }
-    auth_user_deinit(&user);
-    kv_value_deinit(&row);
-    return rc || is_found ? rc : KV_ABSENT;
-}
-
-/* Tries the user's row before it compiles all permissions, which a series of auth changes would do for each one. */
 int users_check_credential(applier_t *self, const envelope_t *envelope)
 {
     if (envelope->auth_revision == self->users.state.revision) {
         return 0;
     }
-    bool would_compile = self->users.state.is_enabled && !self->users.rights;
-    int rc = would_compile ? find_own_credential(self, envelope) : KV_ABSENT;
-    if (rc != KV_ABSENT) {
-        return rc;
-    }
     const rights_t *rights = NULL;
-    rc = users_rights(self, &rights);
+    int rc = users_rights(self, &rights);
     return rc || rights_find_credential(rights, envelope->credential) ? rc : API_CREDENTIAL_REFUSED;
 }
 
@@ -159,28 +134,11 @@ int users_check_lease(applier_t *self, int64_t lease)
                                    lease);
 }
 
-/* Reads the user's row directly. Compiling all permissions again for each of many consecutive auth changes would be
- * slow. */
 int users_check_root(applier_t *self)
 {
-    slice_t name = self->users.who.user;
-    if (!self->users.state.is_enabled) {
-        return 0;
-    }
-    if (name.len == 0) {
-        return API_USER_EMPTY;
-    }
-    kv_value_t row = {0};
-    int rc = mvcc_auth_get(mvcc_reader(self->mvcc), AUTH_USER, name, &row);
-    if (rc) {
-        return rc == KV_ABSENT ? API_USER_NOT_FOUND : rc;
-    }
-    auth_user_t user;
-    rc = auth_user_decode(kv_value_slice(&row), &user);
-    rc = rc ? rc : auth_user_has_role(&user, slice_str(ROLE_ROOT)) ? 0 : API_PERMISSION_DENIED;
-    auth_user_deinit(&user);
-    kv_value_deinit(&row);
-    return rc;
+    const rights_t *rights = NULL;
+    int rc = users_rights(self, &rights);
+    return rc ? rc : (int)rights_check_root(rights, &self->users.who);
 }
 
 int users_check_named_root(applier_t *self)
@@ -197,7 +155,9 @@ void users_measure(const applier_t *self)
 int users_changed(applier_t *self)
 {
     users_t *users = &self->users;
-    shared_unref(&users->rights);
+    if (users->rights) {
+        rights_set_state(&users->rights, users->state);
+    }
     /* the entry that is being applied */
     users->changed = mvcc_current(self->mvcc)->applied_index + 1;
     users_measure(self);
@@ -291,6 +251,15 @@ void users_encode(const applier_t *self, auth_user_t *user, buf_t *row)
     auth_user_encode(user, row);
 }
 
+int users_set_row(applier_t *self, auth_kind_t kind, slice_t name, const slice_t *row)
+{
+    int rc = self->users.rights ? rights_set_row(&self->users.rights, kind, name, row) : 0;
+    if (rc == 0 && !row) {
+        mvcc_auth_delete(self->mvcc, kind, name);
+    }
+    return rc || !row ? rc : mvcc_auth_put(self->mvcc, kind, name, *row);
+}
+
 /* Collects the users that are changed, because rows cannot be written during an iteration. `rows` holds each user's
  * name and new row as a pair of key and value fields. */
 typedef struct {
@@ -316,16 +285,32 @@ static int collect_changed_user(void *context, slice_t name, slice_t row)
     return rc;
 }
 
+/* Saves the collected rows if `rc` is 0. Always frees them. */
+static int save_edits(applier_t *self, int rc, user_edits_t *edits)
+{
+    slice_t rest = buf_slice(&edits->rows);
+    wire_field_t name;
+    wire_field_t row;
+    while (rc == 0 && wire_next(&rest, &name) == 0 && wire_next(&rest, &row) == 0) {
+        rc = users_set_row(self, AUTH_USER, name.data, &row.data);
+    }
+    buf_deinit(&edits->rows);
+    return rc;
+}
+
+int users_edit_one(applier_t *self, slice_t name, user_edit_fn edit, void *context)
+{
+    user_edits_t edits = {.applier = self, .edit = edit, .context = context};
+    kv_value_t row = {0};
+    int rc = mvcc_auth_get(mvcc_reader(self->mvcc), AUTH_USER, name, &row);
+    rc = rc ? rc : collect_changed_user(&edits, name, kv_value_slice(&row));
+    kv_value_deinit(&row);
+    return save_edits(self, rc == KV_ABSENT ? 0 : rc, &edits);
+}
+
 int users_edit_all(applier_t *self, user_edit_fn edit, void *context)
 {
     user_edits_t edits = {.applier = self, .edit = edit, .context = context};
     int rc = mvcc_auth_each(mvcc_reader(self->mvcc), AUTH_USER, collect_changed_user, &edits);
-    slice_t rest = buf_slice(&edits.rows);
-    wire_field_t name;
-    wire_field_t row;
-    while (rc == 0 && wire_next(&rest, &name) == 0 && wire_next(&rest, &row) == 0) {
-        rc = mvcc_auth_put(self->mvcc, AUTH_USER, name.data, row.data);
-    }
-    buf_deinit(&edits.rows);
-    return rc;
+    return save_edits(self, rc, &edits);
 }

@@ -22,19 +22,21 @@ uint64_t rights_revision(const rights_t *self)
 
 /* ---- credentials ---- */
 
+static bool has_credential_name(void *name, const void *object)
+{
+    const user_credential_t *item = object;
+    for (credential_name_t kind = 0; kind < CREDENTIAL_NAMES; kind++) {
+        if (slice_equal(slice_str(item->names[kind]), *(const slice_t *)name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 const user_credential_t *rights_find_credential(const rights_t *self, slice_t name)
 {
     uint64_t hash = hash_slice(name);
-    size_t cursor = 0;
-    const user_credential_t *item = NULL;
-    while ((item = table_next(&self->credential_names, hash, &cursor))) {
-        for (credential_name_t kind = 0; kind < CREDENTIAL_NAMES; kind++) {
-            if (slice_equal(slice_str(item->names[kind]), name)) {
-                return item;
-            }
-        }
-    }
-    return NULL;
+    return shared_map_find(&self->credential_names, hash, hash, has_credential_name, &name);
 }
 
 const user_credential_t *rights_built_in_credential(const rights_t *self)
@@ -44,17 +46,44 @@ const user_credential_t *rights_built_in_credential(const rights_t *self)
 
 const user_credential_t *rights_credential_at(const rights_t *self, size_t index)
 {
-    return index < self->credential_count ? &self->credentials[index] : NULL;
+    return index < self->credential_count ? self->credentials[index].item : NULL;
+}
+
+size_t rights_credential_count(const rights_t *self)
+{
+    return self->credential_count;
 }
 
 uint64_t rights_next_expiry(const rights_t *self, uint64_t now_s)
 {
     uint64_t next_s = UINT64_MAX;
     for (size_t i = 0; i < self->credential_count; i++) {
-        uint64_t expires_s = self->credentials[i].credential.expires_s;
+        uint64_t expires_s = self->credentials[i].expires_s;
         next_s = expires_s > now_s && expires_s < next_s ? expires_s : next_s;
     }
     return next_s;
+}
+
+/* ---- names ---- */
+
+static bool has_name(void *name, const void *object)
+{
+    return slice_equal(*(const slice_t *)object, *(const slice_t *)name);
+}
+
+const void *rights_find_named(const shared_map_t *map, slice_t name)
+{
+    uint64_t hash = hash_slice(name);
+    return shared_map_find(map, hash, hash, has_name, &name);
+}
+
+/* Returns what one of the user's roles grants. */
+static const granted_ranges_t *ranges_of(const rights_t *self, const user_rights_t *user,
+                                         size_t index, access_t access)
+{
+    static const granted_ranges_t none;
+    const role_rights_t *role = rights_find_named(&self->roles, user_role_name(user, index));
+    return role ? &role->ranges[access] : &none;
 }
 
 /* ---- intervals ---- */
@@ -102,13 +131,13 @@ static bool extends_over(const granted_range_t *range, const mvcc_interval_t *ke
 
 /* Merges the ranges of all roles that overlap the interval. One of them must contain its first key. Following them
  * from role to role instead could take quadratic time. */
-static bool roles_cover_together(const user_rights_t *user, access_t access,
+static bool roles_cover_together(const rights_t *self, const user_rights_t *user, access_t access,
                                  const mvcc_interval_t *keys)
 {
     granted_ranges_t all = {0};
     size_t capacity = 0;
     for (size_t i = 0; i < user->role_count; i++) {
-        const granted_ranges_t *ranges = &user->roles[i]->ranges[access];
+        const granted_ranges_t *ranges = ranges_of(self, user, i, access);
         for (size_t at = first_from(ranges, keys->key);
              at < ranges->count && (is_unbounded(keys->range_end) ||
                                     slice_compare(ranges->items[at].begin, keys->range_end) < 0);
@@ -123,26 +152,27 @@ static bool roles_cover_together(const user_rights_t *user, access_t access,
     return is_covered;
 }
 
-static bool covers(const user_rights_t *user, access_t access, const mvcc_interval_t *keys)
+static bool covers(const rights_t *self, const user_rights_t *user, access_t access,
+                   const mvcc_interval_t *keys)
 {
     bool has_first_key = false;
     for (size_t i = 0; i < user->role_count; i++) {
-        const granted_range_t *range = range_of(&user->roles[i]->ranges[access], keys->key);
+        const granted_range_t *range = range_of(ranges_of(self, user, i, access), keys->key);
         if (range && extends_over(range, keys)) {
             return true;
         }
         has_first_key = has_first_key || range;
     }
-    return has_first_key && roles_cover_together(user, access, keys);
+    return has_first_key && roles_cover_together(self, user, access, keys);
 }
 
 /* Returns a range of the user's that contains the key, or NULL. */
-static const granted_range_t *granted_range_of(const user_rights_t *user, access_t access,
-                                               slice_t key)
+static const granted_range_t *granted_range_of(const rights_t *self, const user_rights_t *user,
+                                               access_t access, slice_t key)
 {
     const granted_range_t *range = NULL;
     for (size_t i = 0; !range && i < user->role_count; i++) {
-        range = range_of(&user->roles[i]->ranges[access], key);
+        range = range_of(ranges_of(self, user, i, access), key);
     }
     return range;
 }
@@ -151,12 +181,7 @@ static const granted_range_t *granted_range_of(const user_rights_t *user, access
 
 static const user_rights_t *find_user(const rights_t *self, slice_t name)
 {
-    uint64_t hash = hash_slice(name);
-    size_t cursor = 0;
-    const user_rights_t *user = NULL;
-    while ((user = table_next(&self->users, hash, &cursor)) && !slice_equal(user->name, name)) {
-    }
-    return user;
+    return rights_find_named(&self->users, name);
 }
 
 static bool is_root(const rights_t *self, const principal_t *principal)
@@ -165,15 +190,29 @@ static bool is_root(const rights_t *self, const principal_t *principal)
     return principal->revision && user && user->is_root;
 }
 
-bool rights_has_role(const rights_t *self, slice_t user, slice_t role)
+static bool has_role(void *role, const void *object)
 {
-    const user_rights_t *found = find_user(self, user);
-    for (size_t i = 0; found && i < found->role_count; i++) {
-        if (slice_equal(found->roles[i]->name, role)) {
+    const user_rights_t *user = object;
+    for (size_t i = 0; i < user->role_count; i++) {
+        if (slice_equal(user_role_name(user, i), *(const slice_t *)role)) {
             return true;
         }
     }
     return false;
+}
+
+bool rights_has_role(const rights_t *self, slice_t user, slice_t role)
+{
+    const user_rights_t *found = find_user(self, user);
+    return found && has_role(&role, found);
+}
+
+bool rights_find_holder(const rights_t *self, slice_t role, slice_t *user)
+{
+    const user_rights_t *found = shared_map_find(&self->grants, grant_hash(role, 0),
+                                                 grant_hash(role, UINT64_MAX), has_role, &role);
+    *user = found ? found->name : slice(NULL, 0);
+    return found;
 }
 
 api_error_t rights_check_authenticated(const rights_t *self, const principal_t *principal)
@@ -211,7 +250,7 @@ api_error_t rights_check(const rights_t *self, const principal_t *principal, acc
         return API_AUTH_OLD_REVISION;
     }
     const user_rights_t *user = find_user(self, principal->user);
-    if (user && (user->is_root || covers(user, access, keys))) {
+    if (user && (user->is_root || covers(self, user, access, keys))) {
         return API_NONE;
     }
     denial_need_t need = access == ACCESS_READ ? DENIAL_READ : DENIAL_WRITE;
@@ -243,7 +282,7 @@ static int check_attached(const rights_t *self, const principal_t *principal, ac
         if (error) {
             return (int)error;
         }
-        const granted_range_t *range = granted_range_of(user, access, buf_slice(key));
+        const granted_range_t *range = granted_range_of(self, user, access, buf_slice(key));
         if (range->is_unbounded) {
             return 0;
         }

@@ -1,10 +1,10 @@
 /* rights: the keys that each user may read and write, compiled from the users and roles in the store.
  *
- * A rights_t is immutable: every change to users or roles produces a new one. Threads therefore share it by reference
- * and use it without a lock. The rules are etcd's: a user has the union of the permissions of its roles, and there are
- * no deny rules.
+ * A rights_t is immutable once it is shared: a change to a user or role produces a new one, which shares the rest with
+ * the old one. Threads therefore use it without a lock. The rules are etcd's: a user has the union of the permissions
+ * of its roles, and there are no deny rules.
  *
- * mvcc_auth.h reads and writes the rows, and auth_rows.h decodes them. They are compiled after a change
+ * mvcc_auth.h reads and writes the rows, and auth_rows.h decodes them. Each is compiled when it changes
  * (rights_read.c), so that a permission check does not read the store. */
 #pragma once
 
@@ -15,6 +15,7 @@
 #include "messages/raft_log/credential.h"
 #include "messages/raft_log/restore_request.h"
 #include "store/mvcc/auth/denial.h"
+#include "store/mvcc/auth/mvcc_auth.h"
 #include "store/mvcc/mvcc.h"
 
 typedef struct rights rights_t;
@@ -22,6 +23,12 @@ typedef struct rights rights_t;
 /* Compiles the rights that are stored in `reader`. Returns 0 and a shared rights_t in *out, which the caller releases,
  * or < 0 and NULL. */
 int rights_read(const kv_reader_t *reader, shared_t **out) __attribute__((warn_unused_result));
+/* These replace *rights_p with what rights_read would return after one change to the store. They compile only that
+ * change, and invalidate the pointers that the caller has obtained through *rights_p. `row` is NULL for a deletion.
+ * rights_set_row returns 0 or < 0. rights_set_state sets *rights_p to NULL if authentication is enabled or disabled. */
+int rights_set_row(shared_t **rights_p, auth_kind_t kind, slice_t name, const slice_t *row)
+    __attribute__((warn_unused_result));
+void rights_set_state(shared_t **rights_p, auth_state_t state);
 /* Offers rights to the readers of `kv`. Its writer calls this before it commits their rows. */
 void rights_share(kv_t *kv, shared_t *rights);
 /* Returns a new reference to the shared rights of this auth revision with authentication enabled, or NULL. */
@@ -54,6 +61,7 @@ typedef struct {
 const user_credential_t *rights_find_credential(const rights_t *self, slice_t name);
 const user_credential_t *rights_built_in_credential(const rights_t *self);
 const user_credential_t *rights_credential_at(const rights_t *self, size_t index); /* by user */
+size_t rights_credential_count(const rights_t *self);
 /* Returns the earliest expiry time after `now_s`, or UINT64_MAX. */
 uint64_t rights_next_expiry(const rights_t *self, uint64_t now_s);
 
@@ -77,6 +85,8 @@ api_error_t rights_check_root(const rights_t *self, const principal_t *principal
 /* Requires any authenticated user. Returns API_USER_EMPTY otherwise. */
 api_error_t rights_check_authenticated(const rights_t *self, const principal_t *principal);
 bool rights_has_role(const rights_t *self, slice_t user, slice_t role);
+/* Returns the name of any one user that has the role, or false if there is none. */
+bool rights_find_holder(const rights_t *self, slice_t role, slice_t *user);
 
 /* ---- checks that return 0, an api_error_t, or < 0 if reading the store fails ---- */
 /* Checks access to all keys attached to the lease. It reads at most one key per granted range, however many keys the

@@ -1,4 +1,4 @@
-/* Compiles a rights_t. Its size is linear in that of the stored rows. */
+/* Compiles a rights_t, row by row. Its size is linear in that of the stored rows. */
 #include <stdlib.h>
 
 #include "base/xalloc.h"
@@ -36,9 +36,10 @@ void granted_ranges_merge(granted_ranges_t *self)
 
 /* ---- size ---- */
 
-/* The allocator's header, and a slot in a table that is half full. */
-enum { ITEM_OVERHEAD_BYTES = 16 + 2 * sizeof(table_slot_t) };
-_Static_assert(ITEM_OVERHEAD_BYTES + sizeof(role_rights_t) <= RIGHTS_CHANGE_BYTES &&
+/* What a role and a user count toward the limit, besides their names, ranges and grants. Other values would change how
+ * many fit into a cluster. The maps need about half as much again, but all threads and versions share them. */
+enum { ROLE_BYTES = 96, USER_BYTES = 80 };
+_Static_assert((size_t)ROLE_BYTES <= RIGHTS_CHANGE_BYTES &&
                    2 * sizeof(granted_range_t) <= RIGHTS_CHANGE_BYTES,
                "a new role or permission adds the most");
 
@@ -54,19 +55,24 @@ static size_t key_bytes_of(const auth_role_t *role)
 static void count_role(rights_size_t *size, slice_t name, slice_t row, const auth_role_t *role)
 {
     size->stored_bytes += name.len + row.len;
-    size->compiled_bytes += ITEM_OVERHEAD_BYTES + sizeof(role_rights_t) + name.len +
+    size->compiled_bytes += ROLE_BYTES + name.len +
                             2 * role->permission_count * sizeof(granted_range_t) +
                             key_bytes_of(role);
 }
 
-/* The names of a user's roles are not compiled, but deleting a role holds the rows of all its users in memory. */
 static void count_user(rights_size_t *size, slice_t name, slice_t row, const auth_user_t *user)
 {
     size->stored_bytes += name.len + row.len;
-    size->compiled_bytes += ITEM_OVERHEAD_BYTES + sizeof(user_rights_t) + name.len;
+    size->compiled_bytes += USER_BYTES + name.len;
     for (size_t i = 0; i < user->role_count; i++) {
-        size->compiled_bytes += sizeof(role_rights_t *) + user->roles[i].len;
+        size->compiled_bytes += sizeof(size_t) + user->roles[i].len;
     }
+}
+
+static void discount(rights_size_t *size, rights_size_t part)
+{
+    size->stored_bytes -= part.stored_bytes;
+    size->compiled_bytes -= part.compiled_bytes;
 }
 
 rights_size_t rights_size(const rights_t *self)
@@ -110,7 +116,7 @@ static bool allows(const auth_permission_t *permission, access_t access)
            permission->type == (access == ACCESS_READ ? PERMISSION_READ : PERMISSION_WRITE);
 }
 
-static const role_rights_t *compile_role(rights_t *self, slice_t name, const auth_role_t *role)
+static role_rights_t *compile_role(slice_t name, const auth_role_t *role)
 {
     size_t count = role->permission_count;
     role_rights_t *out =
@@ -130,7 +136,6 @@ static const role_rights_t *compile_role(rights_t *self, slice_t name, const aut
     }
     granted_ranges_merge(&out->ranges[ACCESS_READ]);
     granted_ranges_merge(&out->ranges[ACCESS_WRITE]);
-    table_add(&self->roles, hash_slice(name), out);
     return out;
 }
 
@@ -140,38 +145,108 @@ static int add_role(void *context, slice_t name, slice_t row)
     auth_role_t role;
     int rc = auth_role_decode(row, &role);
     if (rc == 0) {
-        (void)compile_role(self, name, &role);
+        role_rights_t *compiled = compile_role(name, &role);
+        count_role(&compiled->size, name, row, &role);
         count_role(&self->size, name, row, &role);
+        shared_t *item = shared_new(compiled, free);
+        shared_map_add(&self->roles, hash_slice(name), item);
+        shared_unref(&item);
     }
     auth_role_deinit(&role);
     return rc;
 }
 
-/* A role may be missing from the store, because "root" can be granted without being created. It is then empty. */
-static const role_rights_t *role_named(rights_t *self, slice_t name)
+static void remove_role(rights_t *self, slice_t name)
 {
-    uint64_t hash = hash_slice(name);
-    size_t cursor = 0;
-    const role_rights_t *role = NULL;
-    while ((role = table_next(&self->roles, hash, &cursor)) && !slice_equal(role->name, name)) {
+    const role_rights_t *role = rights_find_named(&self->roles, name);
+    if (role) {
+        discount(&self->size, role->size);
+        shared_map_remove(&self->roles, hash_slice(name), role);
     }
-    return role ? role : compile_role(self, name, &(auth_role_t){0});
+}
+
+/* ---- credentials ---- */
+
+/* Returns the index at which the user's credentials are or belong. */
+static size_t first_credential(const rights_t *self, slice_t user)
+{
+    size_t low = 0;
+    size_t high = self->credential_count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (slice_compare(self->credentials[middle].item->user, user) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* The credentials borrow `name`, and are removed together with the user that owns it. */
+static void add_credentials(rights_t *self, slice_t name, const auth_user_t *user)
+{
+    size_t count = user->credential_count;
+    if (count == 0) {
+        return;
+    }
+    size_t at = first_credential(self, name);
+    self->credentials = xgrow(self->credentials, &self->credential_capacity,
+                              self->credential_count + count, sizeof *self->credentials);
+    memmove(&self->credentials[at + count], &self->credentials[at],
+            (self->credential_count - at) * sizeof *self->credentials);
+    self->credential_count += count;
+    for (size_t i = 0; i < count; i++) {
+        user_credential_t *item = xmalloc(sizeof *item);
+        *item = (user_credential_t){.credential = user->credentials[i], .user = name};
+        shared_t *shared = shared_new(item, free);
+        for (credential_name_t kind = 0; kind < CREDENTIAL_NAMES; kind++) {
+            credential_name(kind, credential_key(&item->credential, kind), item->names[kind]);
+            shared_map_add(&self->credential_names, hash_slice(slice_str(item->names[kind])),
+                           shared);
+        }
+        self->credentials[at + i] = (listed_credential_t){item, item->credential.expires_s};
+        self->built_in = item->credential.is_built_in ? item : self->built_in;
+        shared_unref(&shared);
+    }
+}
+
+static void remove_credentials(rights_t *self, slice_t name)
+{
+    size_t first = first_credential(self, name);
+    size_t end = first;
+    while (end < self->credential_count && slice_equal(self->credentials[end].item->user, name)) {
+        const user_credential_t *item = self->credentials[end++].item;
+        self->built_in = item == self->built_in ? NULL : self->built_in;
+        for (credential_name_t kind = 0; kind < CREDENTIAL_NAMES; kind++) { /* the last frees it */
+            shared_map_remove(&self->credential_names, hash_slice(slice_str(item->names[kind])),
+                              item);
+        }
+    }
+    if (end > first) {
+        memmove(&self->credentials[first], &self->credentials[end],
+                (self->credential_count - end) * sizeof *self->credentials);
+        self->credential_count -= end - first;
+    }
 }
 
 /* ---- users ---- */
 
-static const user_rights_t *compile_user(rights_t *self, slice_t name, const auth_user_t *user)
+static user_rights_t *compile_user(slice_t name, const auth_user_t *user)
 {
-    user_rights_t *out =
-        xmalloc(sizeof *out + user->role_count * sizeof(role_rights_t *) + name.len);
-    uint8_t *at = (uint8_t *)(out->roles + user->role_count);
-    out->name = copy_bytes(&at, name);
-    out->is_root = auth_user_has_role(user, slice_str(ROLE_ROOT));
-    out->role_count = user->role_count;
+    size_t bytes = sizeof(user_rights_t) + name.len;
     for (size_t i = 0; i < user->role_count; i++) {
-        out->roles[i] = role_named(self, user->roles[i]);
+        bytes += sizeof(size_t) + user->roles[i].len;
     }
-    table_add(&self->users, hash_slice(name), out);
+    user_rights_t *out = xmalloc(bytes);
+    uint8_t *at = (uint8_t *)(out->role_ends + user->role_count);
+    *out = (user_rights_t){.is_root = auth_user_has_role(user, slice_str(ROLE_ROOT)),
+                           .role_count = user->role_count};
+    out->name = copy_bytes(&at, name);
+    for (size_t i = 0; i < user->role_count; i++) {
+        (void)copy_bytes(&at, user->roles[i]);
+        out->role_ends[i] = (size_t)(at - out->name.data);
+    }
     return out;
 }
 
@@ -181,29 +256,35 @@ static int add_user(void *context, slice_t name, slice_t row)
     auth_user_t user;
     int rc = auth_user_decode(row, &user);
     if (rc == 0) {
-        const user_rights_t *compiled = compile_user(self, name, &user);
+        user_rights_t *compiled = compile_user(name, &user);
+        count_user(&compiled->size, name, row, &user);
         count_user(&self->size, name, row, &user);
-        for (size_t i = 0; i < user.credential_count; i++) {
-            self->credentials = xgrow(self->credentials, &self->credential_capacity,
-                                      self->credential_count + 1, sizeof *self->credentials);
-            self->credentials[self->credential_count++] =
-                (user_credential_t){.credential = user.credentials[i], .user = compiled->name};
+        shared_t *item = shared_new(compiled, free);
+        uint64_t hash = hash_slice(name);
+        shared_map_add(&self->users, hash, item);
+        for (size_t i = 0; i < user.role_count; i++) {
+            shared_map_add(&self->grants, grant_hash(user.roles[i], hash), item);
         }
+        add_credentials(self, compiled->name, &user);
+        shared_unref(&item);
     }
     auth_user_deinit(&user);
     return rc;
 }
 
-static void index_credentials(rights_t *self)
+static void remove_user(rights_t *self, slice_t name)
 {
-    for (size_t i = 0; i < self->credential_count; i++) {
-        user_credential_t *item = &self->credentials[i];
-        for (credential_name_t kind = 0; kind < CREDENTIAL_NAMES; kind++) {
-            credential_name(kind, credential_key(&item->credential, kind), item->names[kind]);
-            table_add(&self->credential_names, hash_slice(slice_str(item->names[kind])), item);
-        }
-        self->built_in = item->credential.is_built_in ? item : self->built_in;
+    const user_rights_t *user = rights_find_named(&self->users, name);
+    if (!user) {
+        return;
     }
+    uint64_t hash = hash_slice(name);
+    discount(&self->size, user->size);
+    remove_credentials(self, name);
+    for (size_t i = 0; i < user->role_count; i++) {
+        shared_map_remove(&self->grants, grant_hash(user_role_name(user, i), hash), user);
+    }
+    shared_map_remove(&self->users, hash, user);
 }
 
 /* ---- lifetime ---- */
@@ -211,17 +292,10 @@ static void index_credentials(rights_t *self)
 static void rights_destroy(void *object)
 {
     rights_t *self = object;
-    size_t cursor = 0;
-    for (void *user = NULL; (user = table_each(&self->users, &cursor));) {
-        free(user);
-    }
-    cursor = 0;
-    for (void *role = NULL; (role = table_each(&self->roles, &cursor));) {
-        free(role);
-    }
-    table_deinit(&self->users);
-    table_deinit(&self->roles);
-    table_deinit(&self->credential_names);
+    shared_map_deinit(&self->users);
+    shared_map_deinit(&self->roles);
+    shared_map_deinit(&self->grants);
+    shared_map_deinit(&self->credential_names);
     free(self->credentials);
     free(self);
 }
@@ -239,9 +313,53 @@ int rights_read(const kv_reader_t *reader, shared_t **out)
         *out = NULL;
         return rc;
     }
-    index_credentials(self);
     *out = shared_new(self, rights_destroy);
     return 0;
+}
+
+/* ---- changes ---- */
+
+/* Returns the rights for a change, after replacing them with a copy if they are shared. Only the list of credentials is
+ * copied whole, which has 16 bytes for each of at most LIMIT_CREDENTIALS. */
+static rights_t *own_rights(shared_t **rights_p)
+{
+    rights_t *old = shared_object(*rights_p);
+    if (shared_is_last(*rights_p)) {
+        return old;
+    }
+    rights_t *self = xmemdup(old, sizeof *old);
+    self->users = shared_map_copy(&old->users);
+    self->roles = shared_map_copy(&old->roles);
+    self->grants = shared_map_copy(&old->grants);
+    self->credential_names = shared_map_copy(&old->credential_names);
+    self->credentials = xmemdup(old->credentials, old->credential_count * sizeof *old->credentials);
+    self->credential_capacity = old->credential_count;
+    shared_unref(rights_p);
+    *rights_p = shared_new(self, rights_destroy);
+    return self;
+}
+
+int rights_set_row(shared_t **rights_p, auth_kind_t kind, slice_t name, const slice_t *row)
+{
+    if (!rights_auth_is_enabled(shared_object(*rights_p))) {
+        return 0;
+    }
+    rights_t *self = own_rights(rights_p);
+    if (kind == AUTH_USER) {
+        remove_user(self, name);
+        return row ? add_user(self, name, *row) : 0;
+    }
+    remove_role(self, name);
+    return row ? add_role(self, name, *row) : 0;
+}
+
+void rights_set_state(shared_t **rights_p, auth_state_t state)
+{
+    if (rights_auth_is_enabled(shared_object(*rights_p)) == state.is_enabled) {
+        own_rights(rights_p)->state = state;
+    } else {
+        shared_unref(rights_p);
+    }
 }
 
 /* ---- sharing ---- */

@@ -6,6 +6,7 @@
 #include "messages/version.h"
 #include "store/mvcc/auth/auth_rows.h"
 #include "store/mvcc/auth/mvcc_auth.h"
+#include "store/mvcc/auth/rights.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/mvcc_events.h"
 #include "tests/support/test.h"
@@ -561,6 +562,138 @@ TEST(an_entry_has_no_effect_after_its_credential_is_revoked)
     assert_int_equal(add_credential(rig, "root", 4, 4), API_CREDENTIAL_REFUSED);
     assert_int_equal(put(rig, "a"), API_CREDENTIAL_REFUSED);
     expect_credentials(rig, "root1 root3 ");
+    rig_destroy(&rig);
+}
+
+/* A credential that was compiled again would have another address, because the first is still in use. */
+TEST(a_change_compiles_no_other_user)
+{
+    applier_rig_t *rig = rig_new(1000);
+    secure(rig, 1);
+    shared_t *before = rights_find_shared(rig_kv(rig), revision(rig));
+    assert_int_equal(ASK(rig, OP_USER_ADD, {USER, "ada"}), 0);
+    assert_int_equal(ASK(rig, OP_ROLE_ADD, {1, "r"}), 0);
+    assert_int_equal(ASK(rig, OP_USER_GRANT_ROLE, {USER, "ada"}, {ROLE, "r"}), 0);
+    assert_int_equal(add_credential(rig, "ada", 3, 3), 0);
+    shared_t *after = rights_find_shared(rig_kv(rig), revision(rig));
+    assert_true(before && after);
+    assert_true(rights_has_role(shared_object(after), slice_str("ada"), slice_str("r")));
+    assert_non_null(rights_built_in_credential(shared_object(before)));
+    assert_ptr_equal(rights_built_in_credential(shared_object(after)),
+                     rights_built_in_credential(shared_object(before)));
+    shared_unref(&before);
+    shared_unref(&after);
+    rig_destroy(&rig);
+}
+
+enum { RANDOM_NAMES = 6 };
+static const char *const random_names[RANDOM_NAMES] = {"a", "b", "c", "d", "e", "root"};
+
+static void change_at_random(applier_rig_t *rig, prng_t *random)
+{
+    const char *user = random_names[prng_below(random, RANDOM_NAMES - 1)];
+    const char *role = random_names[prng_below(random, RANDOM_NAMES)];
+    const char *key = random_names[prng_below(random, RANDOM_NAMES)];
+    uint8_t number = (uint8_t)(3 + prng_below(random, 12));
+    char id[CREDENTIAL_ID_TEXT + 1];
+    credential_id(&(credential_t){.tls_key = {number}}, id);
+    switch (prng_below(random, 16)) {
+    case 0: ASK(rig, OP_USER_DELETE, {USER, user}); break;
+    case 1: ASK(rig, OP_ROLE_DELETE, {1, role}); break;
+    case 2: ASK(rig, OP_USER_REVOKE_ROLE, {USER, user}, {ROLE, role}); break;
+    case 3: ASK(rig, OP_ROLE_REVOKE_PERMISSION, {1, role}, {KEY, key}); break;
+    case 4: ASK(rig, OP_CREDENTIAL_REVOKE, {1, id}); break;
+    case 5: ASK(rig, OP_CREDENTIAL_REVOKE, {2, user}); break;
+    case 6:
+    case 7: add_credential(rig, user, number, (uint8_t)(3 + prng_below(random, 12))); break;
+    case 8:
+    case 9: ASK(rig, OP_USER_ADD, {USER, user}); break;
+    case 10:
+    case 11: ASK(rig, OP_ROLE_ADD, {1, role}); break;
+    case 12:
+    case 13: ASK(rig, OP_USER_GRANT_ROLE, {USER, user}, {ROLE, role}); break;
+    default: grant(rig, role, (permission_t)prng_below(random, 3), key, slice(NULL, 0));
+    }
+}
+
+/* Appends all that the rights say about the random names. */
+static void describe_rights(const shared_t *shared, buf_t *out)
+{
+    const rights_t *rights = shared_object(shared);
+    buf_printf(out, "%zu %zu ", rights_size(rights).stored_bytes,
+               rights_size(rights).compiled_bytes);
+    for (size_t i = 0; i < (size_t)RANDOM_NAMES * RANDOM_NAMES; i++) {
+        const principal_t who = {.user = slice_str(random_names[i / RANDOM_NAMES]),
+                                 .revision = rights_revision(rights)};
+        const mvcc_interval_t other = {.key = slice_str(random_names[i % RANDOM_NAMES])};
+        slice_t holder;
+        buf_printf(out, "%d %d %d %d %d,", rights_check(rights, &who, ACCESS_READ, &other),
+                   rights_check(rights, &who, ACCESS_WRITE, &other),
+                   rights_check_root(rights, &who), rights_has_role(rights, who.user, other.key),
+                   rights_find_holder(rights, other.key, &holder));
+    }
+    const user_credential_t *item = NULL;
+    for (size_t i = 0; (item = rights_credential_at(rights, i)); i++) {
+        buf_printf(out, "%.*s %s,", (int)item->user.len, (const char *)item->user.data,
+                   item->names[CREDENTIAL_BY_ID]);
+    }
+    for (uint8_t number = 0; number < 16; number++) {
+        char name[CREDENTIAL_NAME_SIZE];
+        credential_name(CREDENTIAL_BY_CURVE, (uint8_t[CREDENTIAL_KEY_BYTES]){number}, name);
+        item = rights_find_credential(rights, slice_str(name));
+        buf_printf(out, "%s,", item ? item->names[CREDENTIAL_BY_ID] : "");
+    }
+    buf_byte(out, 0);
+}
+
+static void expect_rights(const shared_t *rights, const buf_t *expected)
+{
+    buf_t found = {0};
+    assert_non_null(rights);
+    describe_rights(rights, &found);
+    assert_string_equal((const char *)found.data, (const char *)expected->data);
+    buf_deinit(&found);
+}
+
+static int expect_roles_exist(void *rig, slice_t name, slice_t row)
+{
+    (void)name;
+    auth_user_t user;
+    assert_int_equal(auth_user_decode(row, &user), 0);
+    for (size_t i = 0; i < user.role_count; i++) {
+        kv_value_t role = {0};
+        assert_true(slice_equal(user.roles[i], slice_str(ROLE_ROOT)) ||
+                    mvcc_auth_get(kv_latest(rig_kv(rig)), AUTH_ROLE, user.roles[i], &role) == 0);
+        kv_value_deinit(&role);
+    }
+    auth_user_deinit(&user);
+    return 0;
+}
+
+TEST(rights_after_random_changes_equal_those_of_the_rows_and_earlier_ones_stay_unchanged)
+{
+    applier_rig_t *rig = rig_new(1000);
+    prng_t random = {1};
+    secure(rig, 1);
+    buf_t expected = {0};
+    shared_t *shared = NULL;
+    for (int i = 0; i < 2000; i++) {
+        change_at_random(rig, &random);
+        if (shared) {
+            expect_rights(shared, &expected);
+        }
+        shared_unref(&shared);
+        assert_int_equal(rights_read(kv_latest(rig_kv(rig)), &shared), 0);
+        buf_clear(&expected);
+        describe_rights(shared, &expected);
+        shared_unref(&shared);
+        shared = rights_find_shared(rig_kv(rig), revision(rig));
+        expect_rights(shared, &expected);
+        assert_int_equal(mvcc_auth_each(kv_latest(rig_kv(rig)), AUTH_USER, expect_roles_exist, rig),
+                         0);
+    }
+    shared_unref(&shared);
+    buf_deinit(&expected);
     rig_destroy(&rig);
 }
 
