@@ -3,6 +3,8 @@
 #include <arpa/inet.h>
 #include <strings.h>
 
+#include "base/containers/hash.h"
+
 enum { PORT_MAX = 65535, NAME_BYTES_MAX = 253, LABEL_BYTES_MAX = 63 };
 
 static slice_t until(slice_t text, const char *delimiters)
@@ -108,6 +110,13 @@ address_t address_read(const char *text)
     self.port =
         port.len > 1 && port.data[0] == ':' ? read_port(slice_skip(port, 1)) : default_port(scheme);
     return self;
+}
+
+uint64_t address_ip_hash(const address_t *self)
+{
+    bool is_ip = self->kind == ADDRESS_IPV4 || self->kind == ADDRESS_IPV6;
+    return is_ip ? hash_slice(slice(self->ip, self->kind == ADDRESS_IPV4 ? 4 : sizeof self->ip))
+                 : 0;
 }
 
 bool address_is_loopback(slice_t ip)

@@ -19,6 +19,8 @@ typedef struct {
 } address_t;
 
 address_t address_read(const char *text);
+/* Returns a keyed hash of the IP address, or 0 if it is none. */
+uint64_t address_ip_hash(const address_t *self);
 /* Returns true if the text is a valid host name: labels of letters, digits, hyphens and underscores. */
 bool address_is_host_name(slice_t text);
 /* `ip` has 4 or 16 bytes. */

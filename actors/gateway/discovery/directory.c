@@ -163,32 +163,21 @@ static size_t folder_bytes(const directory_folder_t *folder)
     return bytes;
 }
 
-/* Returns a new reference to the instance with this name, or NULL. `folder` may be NULL. */
-static shared_t *ref_named(const directory_folder_t *folder, const char *name)
-{
-    if (!folder) {
-        return NULL;
-    }
-    const directory_service_t alone = {
-        .folders = &(directory_folder_t){.instances = folder->instances}, .folders_n = 1};
-    size_t i = directory_find_instance(&alone, slice_str(name));
-    return i < directory_instance_count(&alone) ? instance_set_ref(folder->instances, i) : NULL;
-}
-
-/* Updates the memory usage from the folder's pending changes. `before` is the previous size of the instance that was
- * put, or 0. A change of state alone does not change an instance's size. */
+/* Updates the memory usage and the index from the folder's pending changes. `before` is the previous size of the
+ * instance that was put, or 0. A change of state alone does not change an instance's size. */
 static void account(directory_t *self, directory_service_t *service,
                     const directory_folder_t *folder, size_t before)
 {
     instance_set_change_t change;
     while (instance_set_take_change(folder->instances, &change)) {
-        size_t bytes = instance_bytes(shared_object(change.instance));
+        const service_instance_t *instance = shared_object(change.instance);
+        size_t bytes = instance_bytes(instance);
         switch (change.event) {
         case INSTANCE_SET_ADDED: self->bytes += bytes; break;
         case INSTANCE_SET_CHANGED: self->bytes += before ? bytes - before : 0; break;
         case INSTANCE_SET_REMOVED: self->bytes -= bytes; break;
         }
-        service->needs_merge = true;
+        directory_service_note_change(service, instance->name);
         shared_unref(&change.instance);
     }
 }
@@ -290,7 +279,7 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
     }
     const directory_folder_t *folder =
         directory_service_find_folder(find(self, names.service), mapping, names.folder);
-    shared_t *before = ref_named(folder, names.instance);
+    shared_t *before = directory_folder_ref(folder, names.instance);
     if (!before && self->bytes + DIRECTORY_INSTANCE_BYTES + kv->value.len > self->bytes_max) {
         self->left_out++;
         return;
@@ -309,8 +298,8 @@ void directory_put(directory_t *self, const layout_mapping_t *mapping, const nat
         skipped_keys_set(&self->skipped, kv->key, is_valid ? NULL : instance_problem(kv->value));
     }
     account(self, service, folder, before ? instance_bytes(shared_object(before)) : 0);
-    note_write(self, mapping, &names, before, ref_named(folder, names.instance), kv->mod_revision,
-               (removal_t){.cause = REMOVAL_DELETED}, time_ms);
+    note_write(self, mapping, &names, before, directory_folder_ref(folder, names.instance),
+               kv->mod_revision, (removal_t){.cause = REMOVAL_DELETED}, time_ms);
 }
 
 void directory_delete(directory_t *self, const layout_mapping_t *mapping, const native_kv_t *kv,
@@ -324,8 +313,8 @@ void directory_delete(directory_t *self, const layout_mapping_t *mapping, const 
         service ? directory_service_find_folder(service, mapping, names.folder) : NULL;
     if (folder) {
         touch(self, service);
-        note_write(self, mapping, &names, ref_named(folder, names.instance), NULL, kv->mod_revision,
-                   removal, time_ms);
+        note_write(self, mapping, &names, directory_folder_ref(folder, names.instance), NULL,
+                   kv->mod_revision, removal, time_ms);
         instance_set_delete(folder->instances, slice_str(names.instance), kv->mod_revision, removal,
                             time_ms);
         account(self, service, folder, 0);
@@ -345,14 +334,12 @@ static void update_service(directory_t *self, directory_service_t *service, uint
             service->folders[kept++] = *folder;
         } else {
             directory_folder_deinit(folder);
-            service->needs_merge = true;
+            service->needs_rebuild = true;
         }
     }
     service->folders_n = kept;
     service->is_touched = false;
-    if (service->needs_merge) {
-        directory_service_merge(service);
-    }
+    directory_service_update(service);
 }
 
 /* Drops the empty services among those in [from, to). The others move only once. */
@@ -424,6 +411,7 @@ instance_set_t *directory_edit_folder(directory_t *self, const service_folder_t 
 {
     directory_service_t *service = find_or_add(self, folder->service);
     touch(self, service);
+    service->needs_rebuild = true;
     return directory_service_find_or_add_folder(service, folder->mapping, folder->folder)
         ->instances;
 }
@@ -454,7 +442,7 @@ static void remove_folders(directory_t *self, directory_service_t *service,
         if (is_under(&service->folders[i], mapping)) {
             self->bytes -= folder_bytes(&service->folders[i]);
             directory_folder_deinit(&service->folders[i]);
-            service->needs_merge = true;
+            service->needs_rebuild = true;
             touch(self, service);
         } else {
             service->folders[kept++] = service->folders[i];

@@ -8,7 +8,8 @@
 #include "actors/gateway/discovery/dns_names.h"
 #include "actors/gateway/discovery/dns_records.h"
 #include "actors/gateway/discovery/dns_reply.h"
-#include "base/containers/table.h"
+#include "actors/gateway/discovery/dns_selection.h"
+#include "base/containers/hash.h"
 #include "base/prng.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -32,7 +33,6 @@ typedef struct {
     ldns_rr_type type;
     dns_name_t name;
     dns_reply_t *reply;
-    uint64_t client_hash;
     uint32_t weight_max; /* of the instances in an SRV answer */
 } dns_answer_state_t;
 
@@ -40,7 +40,7 @@ typedef struct {
 typedef struct {
     const service_instance_t *instance;
     address_t address;
-    uint64_t score;  /* fixed for each client; smaller ones are selected first */
+    size_t position; /* in the order of selection */
     double rank;     /* random; smaller ones come first in the answer */
     ldns_rr *record; /* set once it is selected for the answer */
 } dns_candidate_t;
@@ -83,33 +83,18 @@ dns_hosts_t *dns_host_cache(dns_t *self)
 
 /* Sorting by this rank gives a weighted random order: each position goes to one of the remaining instances with a
  * probability proportional to its weight (Efraimidis and Spirakis). */
-static double draw_rank(dns_t *self, const service_instance_t *instance)
+static double draw_rank(dns_t *self, uint64_t weight)
 {
     enum { MANTISSA_SHIFT = 11 };
     double chance = ((double)(prng_next(&self->random) >> MANTISSA_SHIFT) + 1) * 0x1p-53;
-    return -log(chance) / instance->value.weight;
+    return -log(chance) / (double)weight;
 }
 
-/* Rendezvous hashing. All members must order the instances alike for a given client, so this score and client_hash
- * deliberately use hash_slice_stable, not the keyed hash_slice. They index no table, so chosen collisions do no harm.
- * Weights are left out because they already apply within the answer. */
-static uint64_t score_of(const dns_answer_state_t *self, const service_instance_t *instance)
-{
-    return hash_u64(self->client_hash ^ hash_slice_stable(slice_str(instance->name)));
-}
-
-/* The order of selection: ready instances first, then by score. */
-static int by_score(const void *a, const void *b)
+static int by_position(const void *a, const void *b)
 {
     const dns_candidate_t *x = a;
     const dns_candidate_t *y = b;
-    if (x->instance->state != y->instance->state) {
-        return x->instance->state == INSTANCE_SET_SUSPECT ? 1 : -1;
-    }
-    if (x->score != y->score) {
-        return x->score < y->score ? -1 : 1;
-    }
-    return strcmp(x->instance->name, y->instance->name);
+    return x->position < y->position ? -1 : x->position > y->position;
 }
 
 /* The order within the answer. */
@@ -124,27 +109,18 @@ static int by_rank(const void *a, const void *b)
     return x->rank < y->rank ? -1 : x->rank > y->rank;
 }
 
-/* Returns the instances that may be offered, in the order of selection. */
-static dns_candidate_t *collect(dns_answer_state_t *self, size_t *count)
+/* Takes the next instance of the selection. Returns false if there is none. */
+static bool next_candidate(dns_answer_state_t *self, dns_selection_t *selection,
+                           dns_candidate_t *out)
 {
-    const directory_service_t *service = self->name.service;
-    dns_candidate_t *candidates = xcalloc(directory_instance_count(service), sizeof *candidates);
-    *count = 0;
-    for (size_t i = 0; i < directory_instance_count(service); i++) {
-        const service_instance_t *instance = directory_instance_at(service, i);
-        bool is_candidate =
-            instance->state == INSTANCE_SET_READY || instance->state == INSTANCE_SET_SUSPECT;
-        if (is_candidate && instance->value.weight > 0 &&
-            dns_filter_matches(&self->name.filter, &instance->value)) {
-            candidates[(*count)++] =
-                (dns_candidate_t){.instance = instance,
-                                  .address = address_read(instance->value.address),
-                                  .score = score_of(self, instance),
-                                  .rank = draw_rank(self->dns, instance)};
-        }
+    const dns_choice_t *choice = dns_selection_next(selection);
+    if (choice) {
+        const service_instance_t *instance = directory_entry_instance(choice->entry);
+        *out = (dns_candidate_t){.instance = instance,
+                                 .address = address_read(instance->value.address),
+                                 .rank = draw_rank(self->dns, choice->weight)};
     }
-    qsort(candidates, *count, sizeof *candidates, by_score);
-    return candidates;
+    return choice;
 }
 
 /* ---- records ---- */
@@ -215,162 +191,168 @@ static void add_alias(dns_answer_state_t *self, const address_t *address, uint32
     }
 }
 
-/* Returns true if a record of the queried type can represent the instance. */
-static bool is_wanted(const dns_answer_state_t *self, const dns_candidate_t *candidate)
+/* ---- the answer section ---- */
+
+/* The candidates that have been selected for the answer section, in that order. */
+typedef struct {
+    dns_candidate_t *items;
+    size_t count, capacity;
+    size_t bytes; /* of their records */
+} dns_listing_t;
+
+/* Takes the candidate's record, which is NULL if it has none. Returns false if the answer is full. */
+static bool list_record(dns_answer_state_t *self, dns_listing_t *listing,
+                        const dns_candidate_t *candidate, ldns_rr *record)
 {
-    switch (self->type) {
-    case LDNS_RR_TYPE_A: return candidate->address.kind == ADDRESS_IPV4;
-    case LDNS_RR_TYPE_AAAA: return candidate->address.kind == ADDRESS_IPV6;
-    case LDNS_RR_TYPE_SRV:
-        return candidate->address.port && candidate->address.kind != ADDRESS_UNUSABLE;
-    default: return true;
+    const size_t capacity = dns_reply_capacity(self->reply);
+    size_t bytes = record ? dns_answer_bytes(record) : 0;
+    if (listing->bytes + bytes > capacity) {
+        ldns_rr_free(record);
+        self->reply->is_truncated = true;
+        return bytes > capacity; /* A record that can never fit must not hide the others. */
+    }
+    if (record) {
+        listing->items =
+            xgrow(listing->items, &listing->capacity, listing->count + 1, sizeof *listing->items);
+        listing->items[listing->count] = *candidate;
+        listing->items[listing->count].position = listing->count;
+        listing->items[listing->count++].record = record;
+        listing->bytes += bytes;
+    }
+    return true;
+}
+
+static void sort_listing(dns_listing_t *listing, int (*order)(const void *a, const void *b))
+{
+    if (listing->count) {
+        qsort(listing->items, listing->count, sizeof *listing->items, order);
     }
 }
 
-/* Moves the wanted candidates to the front and returns their number. */
-static size_t keep_wanted(const dns_answer_state_t *self, dns_candidate_t *candidates, size_t count)
+/* Adds the listed records in random order. */
+static void add_listed(dns_answer_state_t *self, dns_listing_t *listing)
 {
-    size_t kept = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (is_wanted(self, &candidates[i])) {
-            candidates[kept++] = candidates[i];
-        }
+    sort_listing(listing, by_rank);
+    for (size_t i = 0; i < listing->count; i++) {
+        dns_reply_add(self->reply, LDNS_SECTION_ANSWER, &listing->items[i].record);
     }
-    return kept;
-}
-
-/* Moves the candidates of the preferred zone to the front and returns their number, unless the zone has nothing to
- * offer, or only suspects while another zone has a ready instance. Other zones are omitted rather than given a lower
- * priority, because A records have none. */
-static size_t keep_preferred(const dns_answer_state_t *self, dns_candidate_t *candidates,
-                             size_t count)
-{
-    const dns_filter_t *filter = &self->name.filter;
-    bool has_preferred = false;
-    for (size_t i = 0; i < count && !has_preferred; i++) {
-        const service_instance_t *instance = candidates[i].instance;
-        has_preferred =
-            instance->state == candidates[0].instance->state &&
-            (self->type == LDNS_RR_TYPE_TXT || candidates[i].address.kind != ADDRESS_UNUSABLE) &&
-            dns_filter_prefers(filter, &instance->value);
-    }
-    size_t kept = 0;
-    for (size_t i = 0; has_preferred && i < count; i++) {
-        if (dns_filter_prefers(filter, &candidates[i].instance->value)) {
-            candidates[kept++] = candidates[i];
-        }
-    }
-    return has_preferred ? kept : count;
-}
-
-/* Returns how many leading candidates to use for record types without a priority: the ready ones, or the suspects if
- * none is ready. */
-static size_t count_best(const dns_candidate_t *candidates, size_t count)
-{
-    size_t best = 0;
-    while (best < count && candidates[best].instance->state == candidates[0].instance->state) {
-        best++;
-    }
-    return best;
 }
 
 /* Returns the candidate's record for the answer section, or NULL if it has none. */
 typedef ldns_rr *make_record_t(const dns_answer_state_t *self, const dns_candidate_t *candidate);
 
-/* Adds records for as many of the first candidates as fit, in random order. Moves those candidates to the front, in the
- * order of selection, and returns their number. */
-static size_t add_candidates(dns_answer_state_t *self, dns_candidate_t *candidates, size_t count,
-                             make_record_t *make)
+/* Adds records for as many of the first instances as fit. The caller frees the result's items. */
+static dns_listing_t add_first(dns_answer_state_t *self, dns_selection_t *selection,
+                               make_record_t *make)
 {
-    const size_t capacity = dns_reply_capacity(self->reply);
-    size_t used = 0;
-    size_t selected = 0;
-    for (size_t i = 0; i < count && i < LIMIT_DNS_INSTANCES; i++) {
-        ldns_rr *record = make(self, &candidates[i]);
-        size_t bytes = record ? dns_answer_bytes(record) : 0;
-        if (used + bytes > capacity) {
-            ldns_rr_free(record);
-            self->reply->is_truncated = true;
-            if (bytes <= capacity) { /* A record that can never fit must not hide the others. */
-                break;
-            }
-        } else if (record) {
-            used += bytes;
-            candidates[selected] = candidates[i];
-            candidates[selected++].record = record;
-        }
+    dns_listing_t listing = {0};
+    dns_candidate_t candidate;
+    while (selection->next < LIMIT_DNS_INSTANCES && next_candidate(self, selection, &candidate) &&
+           list_record(self, &listing, &candidate, make(self, &candidate))) {
     }
-    qsort(candidates, selected, sizeof *candidates, by_rank);
-    for (size_t i = 0; i < selected; i++) {
-        dns_reply_add(self->reply, LDNS_SECTION_ANSWER, &candidates[i].record);
-    }
-    qsort(candidates, selected, sizeof *candidates, by_score);
-    return selected;
+    add_listed(self, &listing);
+    return listing;
 }
 
 /* ---- A and AAAA ---- */
 
-/* Appends the candidate, unless one with its address is listed, which gets the better rank. Returns the new count. */
-static size_t merge_address(dns_candidate_t *listed, size_t count, const dns_candidate_t *candidate)
+typedef struct {
+    dns_listing_t listing;
+    instance_address_kind_t kind; /* that the query asks for */
+    bool has_names;
+    bool has_ip; /* of either kind */
+    size_t left_out;
+} address_list_t;
+
+/* Lists the candidate's address. If it is listed already, which only host names can cause, it gets the better rank. */
+static void list_address(dns_answer_state_t *self, address_list_t *list,
+                         const dns_candidate_t *candidate)
 {
     const address_t *address = &candidate->address;
-    for (size_t i = 0; i < count; i++) {
-        if (memcmp(listed[i].address.ip, address->ip, ip_bytes(address)) == 0) {
-            listed[i].rank = fmin(listed[i].rank, candidate->rank);
-            return count;
+    for (size_t i = 0; list->has_names && i < list->listing.count; i++) {
+        dns_candidate_t *listed = &list->listing.items[i];
+        if (memcmp(listed->address.ip, address->ip, ip_bytes(address)) == 0) {
+            listed->rank = fmin(listed->rank, candidate->rank);
+            return;
         }
     }
-    listed[count] = *candidate;
-    return count + 1;
+    if (list->left_out || list->listing.count == LIMIT_DNS_INSTANCES ||
+        !list_record(self, &list->listing, candidate, address_record(self, self->owner, address))) {
+        list->left_out++;
+    }
 }
 
-static ldns_rr *make_address(const dns_answer_state_t *self, const dns_candidate_t *candidate)
+/* Returns one of the instances with a host name, drawn by weight, or NULL. */
+static const service_instance_t *draw_alias(dns_t *self, const dns_selection_t *selection)
 {
-    return address_record(self, self->owner, &candidate->address);
+    if (!dns_selection_may_have(selection, ADDRESS_NAME)) {
+        return NULL;
+    }
+    uint64_t total = 0;
+    for (size_t i = 0; i < selection->count; i++) {
+        const dns_choice_t *choice = &selection->items[i];
+        total += choice->entry->address_kind == ADDRESS_NAME ? choice->weight : 0;
+    }
+    uint64_t left = total ? prng_next(&self->random) % total : 0;
+    for (const dns_choice_t *choice = selection->items; total; choice++) {
+        uint64_t weight = choice->entry->address_kind == ADDRESS_NAME ? choice->weight : 0;
+        if (left < weight) {
+            return directory_entry_instance(choice->entry);
+        }
+        left -= weight;
+    }
+    return NULL;
+}
+
+/* Once the answer is full, a host name can still add its weight to a listed address. */
+static bool needs_more(const address_list_t *list)
+{
+    return list->listing.count + list->left_out < LIMIT_DNS_INSTANCES &&
+           (list->has_names || !list->left_out);
 }
 
 /* If no IP address is known, falls back to a CNAME, which the client's resolver may be able to follow. */
-static void add_addresses(dns_answer_state_t *self, const dns_candidate_t *candidates, size_t count)
+static void add_addresses(dns_answer_state_t *self, dns_selection_t *selection)
 {
-    dns_candidate_t *listed = xmalloc(LIMIT_DNS_INSTANCES * sizeof *listed);
-    size_t listed_count = 0;
+    const bool is_v4 = self->type == LDNS_RR_TYPE_A;
+    address_list_t list = {.kind = is_v4 ? ADDRESS_IPV4 : ADDRESS_IPV6};
+    list.has_ip = dns_selection_drop(selection, is_v4 ? ADDRESS_IPV6 : ADDRESS_IPV4) > 0;
+    const service_instance_t *alias = draw_alias(self->dns, selection);
+    list.has_names = alias != NULL;
+    dns_selection_drop(selection, ADDRESS_UNUSABLE);
+    selection->merges_addresses = true;
     size_t names = 0;
-    const dns_candidate_t *alias = NULL;
-    bool has_ip = false;
-    for (size_t i = 0; i < count && listed_count < LIMIT_DNS_INSTANCES; i++) {
-        dns_candidate_t candidate = candidates[i];
-        if (candidate.address.kind == ADDRESS_NAME) {
-            alias = !alias || candidate.rank < alias->rank ? &candidates[i] : alias;
-            if (++names > LIMIT_DNS_INSTANCES) { /* One query must not flush the cache. */
-                continue;
-            }
+    dns_candidate_t candidate;
+    while (needs_more(&list) && next_candidate(self, selection, &candidate)) {
+        if (candidate.address.kind == ADDRESS_NAME && ++names == LIMIT_DNS_INSTANCES) {
+            dns_selection_drop(selection, ADDRESS_NAME); /* One query must not flush the cache. */
         }
         const dns_addresses_t found = resolve(self, &candidate.address);
-        has_ip |= found.count > 0;
-        for (size_t j = 0; j < found.count && listed_count < LIMIT_DNS_INSTANCES; j++) {
-            candidate.address = found.items[j];
-            if (is_wanted(self, &candidate)) {
-                listed_count = merge_address(listed, listed_count, &candidate);
+        list.has_ip |= found.count > 0;
+        for (size_t i = 0; i < found.count; i++) {
+            candidate.address = found.items[i];
+            if (candidate.address.kind == list.kind) {
+                list_address(self, &list, &candidate);
             }
         }
     }
-    if (alias && !has_ip) {
-        add_alias(self, &alias->address, 0);
+    if (alias && !list.has_ip) {
+        const address_t address = address_read(alias->value.address);
+        add_alias(self, &address, 0);
     }
-    add_candidates(self, listed, listed_count, make_address);
-    free(listed);
+    add_listed(self, &list.listing);
+    free(list.listing.items);
 }
 
 /* ---- SRV ---- */
 
-static uint32_t max_weight(const dns_candidate_t *candidates, size_t count)
+static uint32_t max_weight(const dns_selection_t *selection)
 {
-    uint32_t weight = 0;
-    for (size_t i = 0; i < count; i++) {
-        uint32_t own = candidates[i].instance->value.weight;
-        weight = own > weight ? own : weight;
+    uint64_t weight = 0;
+    for (size_t i = 0; i < selection->count; i++) {
+        weight = selection->items[i].weight > weight ? selection->items[i].weight : weight;
     }
-    return weight;
+    return (uint32_t)weight;
 }
 
 /* SRV weights have 16 bits. If the largest weight needs more, all are scaled down. */
@@ -404,18 +386,20 @@ static ldns_rr *make_srv(const dns_answer_state_t *self, const dns_candidate_t *
 }
 
 /* The targets' addresses follow as far as they fit, in the order of selection. */
-static void add_srv(dns_answer_state_t *self, dns_candidate_t *candidates, size_t count)
+static void add_srv(dns_answer_state_t *self, dns_selection_t *selection)
 {
-    self->weight_max = max_weight(candidates, count);
-    count = add_candidates(self, candidates, count, make_srv);
-    for (size_t i = 0; i < count && !self->reply->is_full; i++) {
-        const dns_addresses_t found = resolve(self, &candidates[i].address);
-        ldns_rdf *target = target_of(self, &candidates[i]);
+    self->weight_max = max_weight(selection);
+    dns_listing_t listing = add_first(self, selection, make_srv);
+    sort_listing(&listing, by_position);
+    for (size_t i = 0; i < listing.count && !self->reply->is_full; i++) {
+        const dns_addresses_t found = resolve(self, &listing.items[i].address);
+        ldns_rdf *target = target_of(self, &listing.items[i]);
         for (size_t j = 0; j < found.count; j++) {
             add(self, LDNS_SECTION_ADDITIONAL, address_record(self, target, &found.items[j]));
         }
         ldns_rdf_deep_free(target);
     }
+    free(listing.items);
 }
 
 /* ---- TXT ---- */
@@ -427,37 +411,46 @@ static ldns_rr *make_text(const dns_answer_state_t *self, const dns_candidate_t 
 
 /* ---- by name and type ---- */
 
-static void add_service(dns_answer_state_t *self)
+static void add_selection(dns_answer_state_t *self, dns_selection_t *selection)
 {
-    size_t count = 0;
-    dns_candidate_t *candidates = collect(self, &count);
-    count = self->type == LDNS_RR_TYPE_SRV ? keep_wanted(self, candidates, count) : count;
-    count = keep_preferred(self, candidates, count);
     if (self->type == LDNS_RR_TYPE_SRV) {
-        add_srv(self, candidates, count);
+        add_srv(self, selection);
     } else if (self->name.is_only_srv) {
         /* the _service._tcp form has only SRV records */
     } else if (self->type == LDNS_RR_TYPE_TXT) {
-        add_candidates(self, candidates, count_best(candidates, count), make_text);
+        free(add_first(self, selection, make_text).items);
     } else if (self->type == LDNS_RR_TYPE_A || self->type == LDNS_RR_TYPE_AAAA) {
-        add_addresses(self, candidates, count_best(candidates, count));
+        add_addresses(self, selection);
     }
-    free(candidates);
 }
 
+static void add_service(dns_answer_state_t *self)
+{
+    const dns_criteria_t criteria = {.filter = &self->name.filter,
+                                     .client_hash = hash_slice_stable(self->request->client),
+                                     .is_srv = self->type == LDNS_RR_TYPE_SRV,
+                                     .needs_no_address = self->type == LDNS_RR_TYPE_TXT};
+    dns_selection_t selection = dns_select(self->name.service, &criteria);
+    add_selection(self, &selection);
+    dns_selection_deinit(&selection);
+}
+
+/* An instance resolves in any state and with any weight. */
 static void add_instance(dns_answer_state_t *self)
 {
-    const service_instance_t *instance = self->name.instance;
-    dns_candidate_t candidate = {.instance = instance,
-                                 .address = address_read(instance->value.address)};
+    const directory_service_t *service = self->name.service;
+    const dns_candidate_t candidate = {.instance = self->name.instance,
+                                       .address = address_read(self->name.instance->value.address)};
+    const directory_entry_t *entry =
+        &service->entries[directory_find_instance(service, slice_str(candidate.instance->name))];
     if (candidate.address.kind == ADDRESS_NAME && resolve(self, &candidate.address).count == 0) {
         add_alias(self, &candidate.address, self->dns->cfg.ttl_s);
     } else if (self->type == LDNS_RR_TYPE_TXT) {
         add(self, LDNS_SECTION_ANSWER, make_text(self, &candidate));
-    } else if (self->type == LDNS_RR_TYPE_SRV) {
-        add_srv(self, &candidate, keep_wanted(self, &candidate, 1));
-    } else if (self->type == LDNS_RR_TYPE_A || self->type == LDNS_RR_TYPE_AAAA) {
-        add_addresses(self, &candidate, 1);
+    } else if (self->type != LDNS_RR_TYPE_SRV || dns_has_srv_target(entry)) {
+        dns_selection_t selection = dns_select_one(entry);
+        add_selection(self, &selection);
+        dns_selection_deinit(&selection);
     }
 }
 
@@ -524,8 +517,7 @@ static int answer_question(dns_t *self, const dns_request_t *request, const dns_
                                  .request = request,
                                  .owner = ldns_rr_owner(query->question),
                                  .type = ldns_rr_get_type(query->question),
-                                 .reply = reply,
-                                 .client_hash = hash_slice_stable(request->client)};
+                                 .reply = reply};
     int rcode = add_answers(&answer);
     return answer.is_pending && request->may_wait ? MUST_WAIT : rcode;
 }

@@ -62,6 +62,25 @@ void dns_address_label(const address_t *address, char out[DNS_ADDRESS_LABEL_BYTE
     }
 }
 
+/* The inverse of dns_address_label. Returns an unusable address if the label is not one of those. */
+static address_t read_address_label(const char *label)
+{
+    enum { GROUP_DIGITS = 4, IPV6_DIGITS = DNS_ADDRESS_LABEL_BYTES - 1 };
+    char text[2 * DNS_ADDRESS_LABEL_BYTES] = "";
+    size_t len = strlen(label);
+    for (size_t i = 0, at = 0; len <= IPV6_DIGITS && i < len; i++) {
+        if (len == IPV6_DIGITS && i > 0 && i % GROUP_DIGITS == 0) {
+            text[at++] = ':';
+        }
+        text[at++] = (char)(label[i] == '-' ? '.' : label[i]);
+    }
+    address_t address = address_read(text);
+    address.host = slice(NULL, 0);
+    char written[DNS_ADDRESS_LABEL_BYTES];
+    dns_address_label(&address, written);
+    return *written && strcmp(written, label) == 0 ? address : (address_t){0};
+}
+
 /* Finds an instance by name, or else by address label. `name` must be in lower case. Returns NULL if there is none. */
 static const service_instance_t *find_instance(const directory_service_t *service, const char *name)
 {
@@ -69,20 +88,17 @@ static const service_instance_t *find_instance(const directory_service_t *servic
     if (exact < directory_instance_count(service)) {
         return directory_instance_at(service, exact);
     }
+    const address_t address = read_address_label(name);
+    const uint64_t hash = address_ip_hash(&address);
     const service_instance_t *found = NULL;
-    bool may_be_address = strspn(name, "0123456789abcdef-") == strlen(name);
-    for (size_t i = 0; i < directory_instance_count(service); i++) {
-        const service_instance_t *instance = directory_instance_at(service, i);
-        if (strcasecmp(instance->name, name) == 0) {
-            return instance;
+    for (size_t i = 0; i < service->entries_n; i++) {
+        const directory_entry_t *entry = &service->entries[i];
+        if (entry->has_capitals && strcasecmp(directory_entry_instance(entry)->name, name) == 0) {
+            return directory_entry_instance(entry);
         }
-        if (found || !may_be_address) {
-            continue;
+        if (entry->address_hash == hash && hash && !found) {
+            found = directory_entry_instance(entry);
         }
-        address_t address = address_read(instance->value.address);
-        char label[DNS_ADDRESS_LABEL_BYTES];
-        dns_address_label(&address, label);
-        found = *label && strcmp(label, name) == 0 ? instance : NULL;
     }
     return found;
 }
@@ -109,8 +125,9 @@ static bool has_service_under(const directory_t *directory, const char *domain)
 
 static bool has_instance_under(const directory_service_t *service, const char *domain)
 {
-    for (size_t i = 0; i < directory_instance_count(service); i++) {
-        if (is_under(directory_instance_at(service, i)->name, domain)) {
+    for (size_t i = 0; i < service->entries_n; i++) {
+        if (service->entries[i].has_dots &&
+            is_under(directory_instance_at(service, i)->name, domain)) {
             return true;
         }
     }

@@ -68,13 +68,36 @@ void dns_reply_begin(dns_reply_t *self, const dns_query_t *query, size_t bytes_m
     }
 }
 
+/* An answer's owner is the name in the question. Pointing there directly spares ldns's search for it, which is most of
+ * the work for these types. Their data is never compressed (RFC 2782). */
+static void write_record(dns_reply_t *self, ldns_pkt_section section, const ldns_rr *record)
+{
+    enum { POINTER = 0xc000, BYTES_BEFORE_DATA = 12 };
+    ldns_rr_type type = ldns_rr_get_type(record);
+    if (section != LDNS_SECTION_ANSWER ||
+        (type != LDNS_RR_TYPE_A && type != LDNS_RR_TYPE_AAAA && type != LDNS_RR_TYPE_SRV)) {
+        ldns_rr2buffer_wire_compress(self->buffer, record, section, self->names);
+        return;
+    }
+    size_t bytes = dns_answer_bytes(record);
+    if (!ldns_buffer_reserve(self->buffer, bytes)) {
+        abort();
+    }
+    ldns_buffer_write_u16(self->buffer, POINTER | DNS_HEADER_BYTES);
+    ldns_buffer_write_u16(self->buffer, (uint16_t)type);
+    ldns_buffer_write_u16(self->buffer, (uint16_t)ldns_rr_get_class(record));
+    ldns_buffer_write_u32(self->buffer, ldns_rr_ttl(record));
+    ldns_buffer_write_u16(self->buffer, (uint16_t)(bytes - BYTES_BEFORE_DATA));
+    ldns_rr_rdata2buffer_wire(self->buffer, record);
+}
+
 bool dns_reply_add(dns_reply_t *self, ldns_pkt_section section, ldns_rr **record_p)
 {
     size_t before = ldns_buffer_position(self->buffer);
     /* ldns keeps the offset of a record's length in 16 bits. Beyond 64 KiB it would overwrite the question. */
     self->is_full |= before + ldns_rr_uncompressed_size(*record_p) > LDNS_MAX_PACKETLEN;
     if (!self->is_full) {
-        ldns_rr2buffer_wire_compress(self->buffer, *record_p, section, self->names);
+        write_record(self, section, *record_p);
         /* A dropped record leaves stale entries in `names`, so no record may be added after it. */
         self->is_full = ldns_buffer_position(self->buffer) > self->bytes_max;
     }
