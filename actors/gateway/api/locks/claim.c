@@ -295,6 +295,29 @@ static Etcdserverpb__PutRequest own_put(const claim_t *self)
     return put;
 }
 
+static void append_key(buf_t *out, slice_t name, int64_t lease)
+{
+    buf_append(out, name.data, name.len);
+    /* Matches Go's %x, which prints a negative lease id with a sign. */
+    bool is_negative = lease < 0;
+    uint64_t size = is_negative ? 0 - (uint64_t)lease : (uint64_t)lease;
+    buf_printf(out, "/%s%" PRIx64, is_negative ? "-" : "", size);
+}
+
+/* Appends the key of this member's previous claim for the lock, if it is known, and records this claim for the next. */
+static void swap_latest(claim_t *self, buf_t *previous)
+{
+    /* The key must not push the transaction over a limit. */
+    enum { NAME_BYTES_MAX = 1024, TXN_OPS = 3 };
+    bool fits = self->name.len <= NAME_BYTES_MAX && self->composite.api->cfg.max_txn_ops >= TXN_OPS;
+    uint64_t hash = hash_slice(prefix_of(self));
+    latest_claim_t *latest = &self->composite.service->latest_claims[hash % LATEST_CLAIMS];
+    if (fits && latest->prefix_hash == hash && latest->lease != self->lease) {
+        append_key(previous, self->name, latest->lease);
+    }
+    *latest = (latest_claim_t){.prefix_hash = hash, .lease = self->lease};
+}
+
 static void enqueue(claim_t *self)
 {
     self->state = ENQUEUE;
@@ -307,7 +330,10 @@ static void enqueue(claim_t *self)
         return;
     }
     Etcdserverpb__PutRequest put = own_put(self);
-    lock_keys_create(&self->composite, prefix_of(self), &put);
+    buf_t previous = {0};
+    swap_latest(self, &previous);
+    lock_keys_create(&self->composite, prefix_of(self), &put, buf_slice(&previous));
+    buf_deinit(&previous);
 }
 
 static void hold_immediately(claim_t *self)
@@ -329,7 +355,7 @@ static void on_enqueued(claim_t *self)
     self->enqueued = txn->header->revision;
     if (txn->succeeded) {
         self->place.created = self->written = self->enqueued;
-        self->has_waited = find_other(self, txn->responses[1]->response_range);
+        self->has_waited = lock_keys_has_others(txn);
         next(self, self->has_waited ? wait_locally : hold_immediately);
     } else {
         const Mvccpb__KeyValue *own = txn->responses[0]->response_range->kvs[0];
@@ -374,15 +400,6 @@ static void on_touch(claim_t *self)
     etcdserverpb__txn_response__free_unpacked(txn, NULL);
 }
 
-static void build_key(claim_t *self)
-{
-    buf_append(&self->key, self->name.data, self->name.len);
-    /* Matches Go's %x, which prints a negative lease id with a sign. */
-    bool is_negative = self->lease < 0;
-    uint64_t size = is_negative ? 0 - (uint64_t)self->lease : (uint64_t)self->lease;
-    buf_printf(&self->key, "/%s%" PRIx64, is_negative ? "-" : "", size);
-}
-
 static void on_grant(claim_t *self)
 {
     Etcdserverpb__LeaseGrantResponse *grant =
@@ -390,7 +407,7 @@ static void on_grant(claim_t *self)
     self->lease = grant->id;
     self->granted_lease = true;
     etcdserverpb__lease_grant_response__free_unpacked(grant, NULL);
-    build_key(self);
+    append_key(&self->key, self->name, self->lease);
     next(self, enqueue);
 }
 
@@ -483,7 +500,7 @@ void claim_begin(api_t *api, call_t *call, const claim_kind_t *kind, request_t *
     self->value = request->lock.value;
     self->lease = request->lock.lease;
     if (self->lease) {
-        build_key(self);
+        append_key(&self->key, self->name, self->lease);
         enqueue(self);
     } else {
         grant(self);

@@ -16,11 +16,19 @@ typedef struct {
     size_t count;
 } composite_list_t;
 
+/* The lease of the latest claim for a lock. It is only a hint, so locks may evict each other. */
+enum { LATEST_CLAIMS = 256 };
 typedef struct {
-    composite_list_t idle;   /* wait for a step or for the client */
-    composite_list_t ready;  /* `resume` is due */
-    composite_list_t paused; /* sorted by due_us */
-    table_t claim_queues;    /* claim_queue_t by lock prefix */
+    uint64_t prefix_hash;
+    int64_t lease;
+} latest_claim_t;
+
+typedef struct {
+    composite_list_t idle;                       /* wait for a step or for the client */
+    composite_list_t ready;                      /* `resume` is due */
+    composite_list_t paused;                     /* sorted by due_us */
+    table_t claim_queues;                        /* claim_queue_t by lock prefix */
+    latest_claim_t latest_claims[LATEST_CLAIMS]; /* by prefix_hash */
 } locks_service_t;
 
 /* The first member of each RPC's own state. */

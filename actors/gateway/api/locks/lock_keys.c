@@ -86,7 +86,10 @@ static Etcdserverpb__Compare created_at(ProtobufCBinaryData key, int64_t revisio
     return compare;
 }
 
-void lock_keys_create(composite_t *self, slice_t prefix, const Etcdserverpb__PutRequest *put)
+/* Even a range with a limit counts its keys, which walks up to two blocks of them (store/mvcc/write/mvcc_blocks.h). It
+ * is therefore skipped if the likely key exists. */
+void lock_keys_create(composite_t *self, slice_t prefix, const Etcdserverpb__PutRequest *put,
+                      slice_t likely)
 {
     bytes_t *end = lock_keys_end(prefix);
     Etcdserverpb__Compare is_new = created_at(put->key, 0);
@@ -99,15 +102,36 @@ void lock_keys_create(composite_t *self, slice_t prefix, const Etcdserverpb__Put
     Etcdserverpb__RequestOp make = put_op(put);
     Etcdserverpb__RequestOp read_keys = range_op(&keys);
     Etcdserverpb__RequestOp read_own = range_op(&own);
+    Etcdserverpb__Compare is_missing = created_at(lock_keys_binary(likely), 0);
+    Etcdserverpb__TxnRequest unless_likely = ETCDSERVERPB__TXN_REQUEST__INIT;
+    unless_likely.compare = (Etcdserverpb__Compare *[]){&is_missing};
+    unless_likely.n_compare = 1;
+    unless_likely.success = (Etcdserverpb__RequestOp *[]){&read_keys};
+    unless_likely.n_success = 1;
+    Etcdserverpb__RequestOp nested = ETCDSERVERPB__REQUEST_OP__INIT;
+    nested.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
+    nested.request_txn = &unless_likely;
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
     txn.compare = (Etcdserverpb__Compare *[]){&is_new};
     txn.n_compare = 1;
-    txn.success = (Etcdserverpb__RequestOp *[]){&make, &read_keys};
+    txn.success = (Etcdserverpb__RequestOp *[]){&make, likely.len ? &nested : &read_keys};
     txn.n_success = 2;
     txn.failure = (Etcdserverpb__RequestOp *[]){&read_own};
     txn.n_failure = 1;
     composite_call(self, METHOD_TXN, &txn.base);
     bytes_unref(&end);
+}
+
+bool lock_keys_has_others(const Etcdserverpb__TxnResponse *created)
+{
+    const Etcdserverpb__ResponseOp *read = created->responses[1];
+    if (read->response_case == ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN) {
+        if (!read->response_txn->succeeded) {
+            return true;
+        }
+        read = read->response_txn->responses[0];
+    }
+    return read->response_range->n_kvs > 1;
 }
 
 static void call_guarded(composite_t *self, Etcdserverpb__RequestOp *op, ProtobufCBinaryData key,

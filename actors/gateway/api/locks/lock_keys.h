@@ -20,9 +20,12 @@ static inline slice_t lock_keys_slice(ProtobufCBinaryData binary)
 void lock_keys_read_first(composite_t *self, slice_t prefix, int64_t revision);
 /* Reads the key that was created at `created`, and the one before it. */
 void lock_keys_read_before(composite_t *self, slice_t prefix, int64_t created, int64_t revision);
-/* Creates the key and reads any two keys under the prefix or, if the key exists, reads it. This transaction runs in the
- * applier of every member, so it must not scan the whole prefix. */
-void lock_keys_create(composite_t *self, slice_t prefix, const Etcdserverpb__PutRequest *put);
+/* Creates the key or, if it exists, reads it. This transaction runs in the applier of every member, so it must not scan
+ * the whole prefix. `likely` is a key under the prefix that probably exists, or empty. */
+void lock_keys_create(composite_t *self, slice_t prefix, const Etcdserverpb__PutRequest *put,
+                      slice_t likely);
+/* Returns whether the transaction that has created a key found any other under the prefix. */
+bool lock_keys_has_others(const Etcdserverpb__TxnResponse *created);
 
 /* These write or delete a key if its create revision is still `created` and, unless `written` is 0, its mod revision is
  * still `written`. The response is a TxnResponse. */

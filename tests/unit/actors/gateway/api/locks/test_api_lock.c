@@ -54,8 +54,11 @@ static int set_up(void **state)
 {
     world_t *world = xcalloc(1, sizeof *world);
     world->memory.limit = 256 << 20;
-    virtual_node_hooks_t hooks = {
-        .context = world, .trace = on_trace, .answer = on_answer, .end = on_end, .memory = &world->memory};
+    virtual_node_hooks_t hooks = {.context = world,
+                                  .trace = on_trace,
+                                  .answer = on_answer,
+                                  .end = on_end,
+                                  .memory = &world->memory};
     world->node = virtual_node_new(&hooks, 1);
     virtual_node_start(world->node);
     *state = world;
@@ -197,6 +200,42 @@ TEST(waiters_get_the_lock_in_order)
         expect_lock(world, calls[i + 1], key, 5 + i);
     }
     assert_string_equal(queue_text(world, "l"), "l/4@5/5");
+}
+
+static uint64_t ranges_in_transactions(const world_t *world)
+{
+    return metrics_get(virtual_node_metrics(world->node, ACTOR_APPLIER), METRIC_RANGES);
+}
+
+/* A range counts the keys of the queue. */
+TEST(joining_a_queue_reads_no_range)
+{
+    world_t *world = *state;
+    grant(world, 1, 100);
+    lock(world, 1);
+    uint64_t ranges = ranges_in_transactions(world);
+    assert_true(ranges > 0);
+    for (int i = 2; i < 50; i++) {
+        grant(world, i, 100);
+        assert_true(waits(world, lock(world, i)));
+    }
+    assert_int_equal(ranges_in_transactions(world), ranges);
+}
+
+TEST(a_claim_finds_the_other_keys_if_the_previous_claim_is_gone)
+{
+    world_t *world = *state;
+    for (int i = 1; i < 5; i++) {
+        grant(world, i, 100);
+    }
+    lock(world, 1);
+    virtual_node_cancel(world->node, lock(world, 2));
+    uint64_t third = lock(world, 3);
+    assert_true(waits(world, third));
+    unlock(world, "l/1");
+    expect_lock(world, third, "l/3", 6);
+    unlock(world, "l/3");
+    expect_lock(world, lock(world, 4), "l/4", 8);
 }
 
 /* The client's first call went to another member, which has failed. */
