@@ -372,8 +372,8 @@ cmd_bench() {
     mkdir -p build
     need_reference
     build release all ci_programs
-    if [[ ${1:-} == timings ]]; then
-        exec /usr/bin/python3 tests/bench/timings.py "${@:2}"
+    if [[ ${1:-} == timings || ${1:-} == growth ]]; then
+        exec /usr/bin/python3 "tests/bench/$1.py" "${@:2}"
     fi
     exec tests/bench/run "$@"
 }
