@@ -7,8 +7,8 @@
  * 3. The leader keeps asking for the time. Its first reading may have come from a slow clock, because the other members
  *    had not responded yet, and the monotonic clock of a suspended machine stands still.
  *
- * A request for the TTL of LEASE_OVERDUE is answered once the leases that were found overdue are gone. Gateways wait for
- * that before they serve keys under a new leader (api_overdue.h). */
+ * A request for the TTL of LEASE_OVERDUE is answered once the leases that were found overdue are gone. Gateways wait
+ * for that before they serve keys under a new leader (api_overdue.h). */
 #include <stdlib.h>
 
 #include "actors/lease/lease_private.h"

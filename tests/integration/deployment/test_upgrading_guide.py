@@ -28,8 +28,8 @@ def test_a_cluster_is_upgraded_and_rolled_back(previous, network, build, directo
         machine.check(health.healthy())
         machine.server = build.server
         machine.restart()
-    reconfigure(machines[:2], "max-feature-level:")
-    assert previous.name not in last.check(versions.healthy())
+    machines[0].check(held)
+    support.wait_until("all members are upgraded", lambda: previous.name not in last.run(versions.code), interval=0.3)
 
     def all_hashes():
         found = re.findall(r"^https://\S+, (\d+), \d+$", last.run(hashes.code, may_fail=True), re.M)
@@ -40,6 +40,7 @@ def test_a_cluster_is_upgraded_and_rolled_back(previous, network, build, directo
     health, versions = steps("upgrading.md", "Roll back")
     for machine in machines:
         machine.follow(health.healthy())
+        machine.configure("max-feature-level:")
         machine.server = previous.server
         machine.restart()
     assert last.check(versions.healthy()).count(previous.name) == 3
