@@ -1,6 +1,7 @@
 """application.c with the Python client:  application.py threads|asyncio NAME ROLE..."""
 
 import asyncio
+import inspect
 import itertools
 import logging
 import os
@@ -15,6 +16,8 @@ CONFIG, LOCK, SERVICE = "/app/config/", "/app/scheduler", "jobs"
 TTL_S = 5
 TICK_S = 0.25
 API, NAME, *ROLES = sys.argv[1:]
+# The upgrade tests also run this with released packages, whose caches are never required.
+OPTIONAL = {"required": False} if "required" in inspect.signature(quoral.Client.prefix).parameters else {}
 run_numbers = itertools.count()
 
 
@@ -47,7 +50,7 @@ class Threads:
         self.client = client
 
     def config(self):
-        cache = self.client.prefix(CONFIG, on_change=report_change, required=False)
+        cache = self.client.prefix(CONFIG, on_change=report_change, **OPTIONAL)
         while True:
             report("config", *map(entry, cache.snapshot().kvs()))
             time.sleep(TICK_S)
@@ -74,7 +77,7 @@ class Threads:
         self.client.serve(SERVICE, handle, secure=True, instance=NAME, ttl=TTL_S, stop=threading.Event())
 
     def caller(self):
-        pool, discovery = self.client.pool(SERVICE, secure=True), self.client.discover(SERVICE, required=False)
+        pool, discovery = self.client.pool(SERVICE, secure=True), self.client.discover(SERVICE, **OPTIONAL)
         while True:
             report_instances(discovery)
             try:
@@ -97,7 +100,7 @@ class Tasks:
         self.client = client
 
     async def config(self):
-        cache = self.client.prefix(CONFIG, required=False)
+        cache = self.client.prefix(CONFIG, **OPTIONAL)
 
         async def follow(changes):
             async for change in changes:
@@ -132,7 +135,7 @@ class Tasks:
         await self.client.serve(SERVICE, handle, secure=True, instance=NAME, ttl=TTL_S)
 
     async def caller(self):
-        pool, discovery = self.client.pool(SERVICE, secure=True), self.client.discover(SERVICE, required=False)
+        pool, discovery = self.client.pool(SERVICE, secure=True), self.client.discover(SERVICE, **OPTIONAL)
         while True:
             report_instances(discovery)
             try:
