@@ -116,7 +116,8 @@ static bool parse_change(slice_t wire, mvcc_load_change_t *change)
 }
 
 /* A key's lease may have ended between the wanted revision and the backup. The key then has a later change, unlike one
- * that had lost its lease before. The lease is granted again, so that the key expires instead of becoming permanent. */
+ * that had lost its lease before. The lease is granted again, so that the key expires instead of becoming permanent.
+ * It may have had a fixed deadline, so it is overdue, and the key is gone before the cluster serves it. */
 static char *revive_lease(etcd_import_t *self, slice_t later_change)
 {
     enum { TTL_S = 1 };

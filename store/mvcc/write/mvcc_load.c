@@ -103,7 +103,8 @@ int mvcc_load_attach(mvcc_t *self, slice_t key, int64_t ttl_s, int64_t *granted)
     if (rc || record.lease == 0) {
         return rc < 0 ? rc : 0;
     }
-    rc = mvcc_lease_grant(self, record.lease, ttl_s);
+    enum { OVERDUE_MS = 1 };
+    rc = mvcc_lease_grant_until(self, record.lease, ttl_s, OVERDUE_MS);
     *granted = rc == 0 ? record.lease : 0;
     mvcc_key_attached(&self->key, record.lease, key);
     overlay_put(self->overlay, buf_slice(&self->key), slice(NULL, 0));

@@ -37,7 +37,8 @@ int mvcc_load_flush(mvcc_t *self) __attribute__((warn_unused_result));
 /* A key's first change may have any version, since earlier versions may have been compacted. */
 int mvcc_load_change(mvcc_t *self, const mvcc_load_change_t *change)
     __attribute__((warn_unused_result));
-/* Attaches a live key to its lease, if it has one. Grants a missing lease, and then sets *granted to its id. */
+/* Attaches a live key to its lease, if it has one. Grants a missing lease with a fixed deadline that has passed, and
+ * then sets *granted to its id. */
 int mvcc_load_attach(mvcc_t *self, slice_t key, int64_t ttl_s, int64_t *granted)
     __attribute__((warn_unused_result));
 /* Removes a lease that exists. Any keys stay attached to its id. */

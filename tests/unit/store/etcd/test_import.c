@@ -472,6 +472,25 @@ TEST(a_revision_from_the_clock_ends_locks_and_keeps_other_leased_keys)
     deinit(&sample);
 }
 
+TEST(a_lease_that_ended_after_the_wanted_revision_is_overdue)
+{
+    sample_t sample = {0};
+    add_leased(&sample, 2, "a", 0xa1);
+    add_leased(&sample, 3, "b", 0xb2);
+    add_change(&sample, 4, 0, "a", 0, 0);
+    add_change(&sample, 5, 0, "b", 0, 0);
+    add_plain_lease(&sample, 0xb2);
+    import(&sample, &(import_cfg_t){.revision = 3});
+    assert_null(sample.error);
+    expect_keys(&sample, 0, "ab");
+    mvcc_lease_t lease;
+    assert_int_equal(mvcc_lease_get(kv_latest(sample.kv), 0xa1, &lease), 0);
+    assert_int_equal(lease.fixed_ms, 1);
+    assert_int_equal(mvcc_lease_get(kv_latest(sample.kv), 0xb2, &lease), 0);
+    assert_int_equal(lease.fixed_ms, 0);
+    deinit(&sample);
+}
+
 TEST(a_cron_marker_ends_like_a_lock)
 {
     sample_t sample = {0};
