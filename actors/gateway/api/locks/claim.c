@@ -6,6 +6,8 @@
  *     TOUCH          rewrites the key
  *     WAIT_LOCAL     waits until it is the first of this member's claims (claim_queue.h)
  *     CHECK          reads whether the key still exists, and which key precedes it
+ *     LIST_FRONT     in a long queue, reads the oldest keys, unless this one is listed already (lock_front.h)
+ *     CHECK_FRONT    like CHECK, but reads only the listed keys before this one
  *     WAIT           watches both keys, and returns to CHECK when either is deleted
  *     CLEAN_UP       the call has ended: deletes the key, which blocks others, unless the client has failed over
  *
@@ -28,6 +30,8 @@ typedef enum {
     TOUCH,
     WAIT_LOCAL,
     CHECK,
+    LIST_FRONT,
+    CHECK_FRONT,
     WAIT,
     CLEAN_UP
 } claim_state_t;
@@ -41,11 +45,13 @@ typedef struct {
     buf_t key;
     int64_t lease;
     bool granted_lease;
-    claim_place_t place; /* includes the key's create revision */
-    int64_t written;     /* the revision of this call's last write; 0 = none */
-    int64_t found;       /* the mod revision of the existing key */
-    bool has_waited;     /* another key has preceded this one */
-    bool differs;        /* the existing key has a different value or lease */
+    claim_place_t place;  /* includes the key's create revision */
+    int64_t written;      /* the revision of this call's last write; 0 = none */
+    int64_t found;        /* the mod revision of the existing key */
+    bool has_waited;      /* another key has preceded this one */
+    bool differs;         /* the existing key has a different value or lease */
+    bool has_listed;      /* it has been in LIST_FRONT */
+    int64_t checked_from; /* CHECK_FRONT covers the keys created from this revision on; 0 = all */
     int64_t enqueued;
     uint64_t kept_until_us; /* for a client that may be failing over; 0 = not known yet */
     bool must_retry;        /* repeat the failed step after a pause */
@@ -231,8 +237,23 @@ static void on_watch(claim_t *self)
 
 static void check(claim_t *self)
 {
-    self->state = CHECK;
-    lock_keys_read_before(&self->composite, prefix_of(self), self->place.created, 0);
+    const lock_front_t *front = claim_queue_front(self->place.queue);
+    size_t at = lock_front_find(front, buf_slice(&self->key), self->place.created);
+    if (at < front->count) {
+        size_t from = at > LOCK_FRONT_READS ? at - LOCK_FRONT_READS : 0;
+        self->state = CHECK_FRONT;
+        self->checked_from = from ? front->keys[from].created : 0;
+        lock_keys_read_listed(&self->composite, &front->keys[from], at + 1 - from);
+    } else if (!self->has_listed && claim_queue_is_first(&self->place) &&
+               claim_queue_length(self->place.queue) >= LOCK_FRONT_WAITERS &&
+               self->composite.api->cfg.max_txn_ops > LOCK_FRONT_READS) {
+        self->state = LIST_FRONT;
+        self->has_listed = true;
+        lock_keys_read_front(&self->composite, prefix_of(self));
+    } else {
+        self->state = CHECK;
+        lock_keys_read_before(&self->composite, prefix_of(self), self->place.created, 0);
+    }
 }
 
 static const Mvccpb__KeyValue *find_own(const claim_t *self,
@@ -269,19 +290,69 @@ static void hold_or_wait(claim_t *self, const Etcdserverpb__RangeResponse *keys,
     }
 }
 
-/* The key is attached to the lease, so its existence proves that the lease is alive. */
+/* Returns true if `keys` has this claim's key, and fails the call otherwise. The key is attached to the lease, so its
+ * existence proves that the lease is alive. */
+static bool require_own(claim_t *self, const Etcdserverpb__RangeResponse *keys)
+{
+    const Mvccpb__KeyValue *own = find_own(self, keys);
+    if (own && own->create_revision == self->place.created && own->lease == self->lease) {
+        return true;
+    }
+    self->written = 0; /* nothing is left to clean up */
+    fail(self, self->kind->lost);
+    return false;
+}
+
 static void on_check(claim_t *self)
 {
     Etcdserverpb__RangeResponse *keys =
         composite_next(&self->composite, &etcdserverpb__range_response__descriptor);
-    const Mvccpb__KeyValue *own = find_own(self, keys);
-    if (own && own->create_revision == self->place.created && own->lease == self->lease) {
+    if (require_own(self, keys)) {
         hold_or_wait(self, keys, keys->header->revision);
-    } else {
-        self->written = 0; /* nothing is left to clean up */
-        fail(self, self->kind->lost);
     }
     etcdserverpb__range_response__free_unpacked(keys, NULL);
+}
+
+static void on_front_listed(claim_t *self)
+{
+    Etcdserverpb__RangeResponse *keys =
+        composite_next(&self->composite, &etcdserverpb__range_response__descriptor);
+    lock_front_replace(claim_queue_front(self->place.queue), keys);
+    etcdserverpb__range_response__free_unpacked(keys, NULL);
+    check(self);
+}
+
+/* Returns the newest of the listed predecessors that still exists, or NULL. One that was created again comes later. */
+static const Mvccpb__KeyValue *find_listed_before(const claim_t *self,
+                                                  const Etcdserverpb__TxnResponse *txn)
+{
+    for (size_t i = txn->n_responses; i-- > 0;) {
+        const Etcdserverpb__RangeResponse *keys = txn->responses[i]->response_range;
+        if (keys->n_kvs && keys->kvs[0]->create_revision < self->place.created) {
+            return keys->kvs[0];
+        }
+    }
+    return NULL;
+}
+
+static void on_front_checked(claim_t *self)
+{
+    Etcdserverpb__TxnResponse *txn =
+        composite_next(&self->composite, &etcdserverpb__txn_response__descriptor);
+    if (require_own(self, txn->responses[txn->n_responses - 1]->response_range)) {
+        const Mvccpb__KeyValue *before = find_listed_before(self, txn);
+        lock_front_remove(claim_queue_front(self->place.queue),
+                          before ? before->create_revision + 1 : self->checked_from,
+                          self->place.created);
+        if (before) {
+            wait_behind(self, lock_keys_slice(before->key), txn->header->revision);
+        } else if (self->checked_from) {
+            check(self);
+        } else {
+            hold(self, txn->header->revision);
+        }
+    }
+    etcdserverpb__txn_response__free_unpacked(txn, NULL);
 }
 
 /* ---- creating the key ---- */
@@ -430,6 +501,8 @@ static const struct {
     [TOUCH] = {touch, on_touch, true},
     [WAIT_LOCAL] = {wait_locally, on_watch, false},
     [CHECK] = {check, on_check, false},
+    [LIST_FRONT] = {check, on_front_listed, false},
+    [CHECK_FRONT] = {check, on_front_checked, false},
     [WAIT] = {check, on_watch, false},
     [CLEAN_UP] = {clean_up, on_cleaned_up, true},
 };

@@ -9,6 +9,8 @@
 struct claim_queue {
     bytes_t *prefix;
     claim_place_t *first, *last;
+    size_t length;
+    lock_front_t front;
 };
 
 static claim_queue_t *find(const table_t *queues, slice_t prefix, uint64_t hash)
@@ -24,6 +26,7 @@ static claim_queue_t *find(const table_t *queues, slice_t prefix, uint64_t hash)
 static void destroy(claim_queue_t *queue)
 {
     bytes_unref(&queue->prefix);
+    lock_front_deinit(&queue->front);
     free(queue);
 }
 
@@ -42,11 +45,22 @@ void claim_queue_join(table_t *queues, slice_t prefix, claim_place_t *self)
     while (prev && prev->created > self->created) {
         prev = prev->prev;
     }
+    queue->length++;
     self->queue = queue;
     self->prev = prev;
     self->next = prev ? prev->next : queue->first;
     *(self->prev ? &self->prev->next : &queue->first) = self;
     *(self->next ? &self->next->prev : &queue->last) = self;
+}
+
+size_t claim_queue_length(const claim_queue_t *self)
+{
+    return self->length;
+}
+
+lock_front_t *claim_queue_front(claim_queue_t *self)
+{
+    return &self->front;
 }
 
 claim_place_t *claim_queue_leave(table_t *queues, claim_place_t *self)
@@ -58,6 +72,7 @@ claim_place_t *claim_queue_leave(table_t *queues, claim_place_t *self)
     bool was_first = !self->prev;
     *(self->prev ? &self->prev->next : &queue->first) = self->next;
     *(self->next ? &self->next->prev : &queue->last) = self->prev;
+    queue->length--;
     self->queue = NULL;
     self->prev = NULL;
     self->next = NULL;

@@ -3,6 +3,7 @@
  * Pure; part of the locks service. */
 #pragma once
 
+#include "actors/gateway/api/locks/lock_front.h"
 #include "base/containers/table.h"
 #include "base/slice.h"
 
@@ -23,6 +24,8 @@ static inline bool claim_queue_is_first(const claim_place_t *self)
 {
     return self->queue && !self->prev;
 }
+size_t claim_queue_length(const claim_queue_t *self);
+lock_front_t *claim_queue_front(claim_queue_t *self);
 /* Removes the entry from its queue, if any. Returns the entry that has become the first as a result, or NULL. */
 claim_place_t *claim_queue_leave(table_t *queues, claim_place_t *self);
 /* Frees all queues, even those that still have entries. */

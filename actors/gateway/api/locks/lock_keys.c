@@ -46,6 +46,17 @@ void lock_keys_read_first(composite_t *self, slice_t prefix, int64_t revision)
     bytes_unref(&end);
 }
 
+void lock_keys_read_front(composite_t *self, slice_t prefix)
+{
+    bytes_t *end = lock_keys_end(prefix);
+    Etcdserverpb__RangeRequest range = by_creation(prefix, end);
+    range.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
+    range.limit = LOCK_FRONT_KEYS;
+    range.keys_only = true;
+    composite_call(self, METHOD_RANGE, &range.base);
+    bytes_unref(&end);
+}
+
 void lock_keys_read_before(composite_t *self, slice_t prefix, int64_t created, int64_t revision)
 {
     bytes_t *end = lock_keys_end(prefix);
@@ -84,6 +95,24 @@ static Etcdserverpb__Compare created_at(ProtobufCBinaryData key, int64_t revisio
     compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION;
     compare.create_revision = revision;
     return compare;
+}
+
+void lock_keys_read_listed(composite_t *self, const front_key_t *keys, size_t count)
+{
+    Etcdserverpb__RangeRequest ranges[LOCK_FRONT_READS + 1];
+    Etcdserverpb__RequestOp ops[LOCK_FRONT_READS + 1];
+    Etcdserverpb__RequestOp *pointers[LOCK_FRONT_READS + 1];
+    assert(count <= LOCK_FRONT_READS + 1);
+    for (size_t i = 0; i < count; i++) {
+        etcdserverpb__range_request__init(&ranges[i]);
+        ranges[i].key = lock_keys_binary(bytes_slice(keys[i].key));
+        ops[i] = range_op(&ranges[i]);
+        pointers[i] = &ops[i];
+    }
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    txn.success = pointers;
+    txn.n_success = count;
+    composite_call(self, METHOD_TXN, &txn.base);
 }
 
 /* Even a range with a limit counts its keys, which walks up to two blocks of them (store/mvcc/write/mvcc_blocks.h). It

@@ -18,6 +18,10 @@ static inline slice_t lock_keys_slice(ProtobufCBinaryData binary)
 
 /* Reads the oldest key under the prefix, at `revision` (0 = the newest). */
 void lock_keys_read_first(composite_t *self, slice_t prefix, int64_t revision);
+/* Reads the names of the oldest keys, for a lock_front_t. */
+void lock_keys_read_front(composite_t *self, slice_t prefix);
+/* Reads up to LOCK_FRONT_READS + 1 keys by name. The response is a TxnResponse with one range for each. */
+void lock_keys_read_listed(composite_t *self, const front_key_t *keys, size_t count);
 /* Reads the key that was created at `created`, and the one before it. */
 void lock_keys_read_before(composite_t *self, slice_t prefix, int64_t created, int64_t revision);
 /* Creates the key or, if it exists, reads it. This transaction runs in the applier of every member, so it must not scan

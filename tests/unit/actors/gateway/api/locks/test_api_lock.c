@@ -5,11 +5,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/prng.h"
 #include "base/xalloc.h"
 #include "tests/support/test.h"
 #include "tests/support/virtual_node.h"
 
-enum { CALLS_MAX = 600, S = 1000000 };
+enum { CALLS_MAX = 4000, S = 1000000 };
 
 typedef struct {
     bytes_t *answer; /* the last response */
@@ -236,6 +237,105 @@ TEST(a_claim_finds_the_other_keys_if_the_previous_claim_is_gone)
     expect_lock(world, third, "l/3", 6);
     unlock(world, "l/3");
     expect_lock(world, lock(world, 4), "l/4", 8);
+}
+
+/* The model of a long queue. Contenders without a call stand for those of other members. */
+enum { CONTENDERS = 400 };
+typedef struct {
+    int64_t lease;
+    uint64_t call;
+} contender_t;
+
+typedef struct {
+    contender_t items[CONTENDERS]; /* oldest first */
+    size_t count;
+} contenders_t;
+
+static void join_queue(world_t *world, contenders_t *queue, int64_t lease, bool is_local)
+{
+    char key[20];
+    snprintf(key, sizeof key, "l/%x", (unsigned)lease);
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    put.key = text(key);
+    uint64_t call = is_local ? lock(world, lease) : ask(world, METHOD_PUT, &put);
+    queue->items[queue->count++] = (contender_t){lease, is_local ? call : 0};
+}
+
+/* Returns its lease. */
+static int64_t leave_queue(world_t *world, contenders_t *queue, size_t at)
+{
+    const contender_t gone = queue->items[at];
+    char key[20];
+    snprintf(key, sizeof key, "l/%x", (unsigned)gone.lease);
+    unlock(world, key);
+    if (at > 0 && gone.call) {
+        expect_error(world, gone.call, "mutex: session is expired");
+    }
+    memmove(&queue->items[at], &queue->items[at + 1], (--queue->count - at) * sizeof gone);
+    return gone.lease;
+}
+
+static void expect_only_the_oldest_holds(const world_t *world, const contenders_t *queue)
+{
+    for (size_t i = 0; i < queue->count; i++) {
+        uint64_t call = queue->items[i].call;
+        assert_true(!call || (i ? waits(world, call) : world->calls[call].answers == 1));
+    }
+}
+
+TEST(a_long_queue_keeps_its_order_through_random_changes)
+{
+    world_t *world = *state;
+    contenders_t queue = {.count = 0};
+    prng_t random = {1};
+    for (int64_t lease = 1; lease <= CONTENDERS; lease++) {
+        grant(world, lease, 1000);
+        join_queue(world, &queue, lease, lease % 50 > 20 && prng_below(&random, 4));
+    }
+    for (int step = 0; step < 1200; step++) {
+        uint64_t reach = (uint64_t[]){1, 1, 30, CONTENDERS}[prng_below(&random, 4)];
+        int64_t lease = leave_queue(world, &queue, prng_below(&random, reach));
+        expect_only_the_oldest_holds(world, &queue);
+        join_queue(world, &queue, lease, step % 50 > 20 && prng_below(&random, 4));
+        expect_only_the_oldest_holds(world, &queue);
+    }
+}
+
+TEST(a_waiter_finds_the_holder_behind_many_listed_keys_that_are_gone)
+{
+    enum { OTHERS = 30 };
+    world_t *world = *state;
+    contenders_t queue = {.count = 0};
+    for (int64_t lease = 1; lease <= CONTENDERS; lease++) {
+        grant(world, lease, 1000);
+        join_queue(world, &queue, lease, lease > OTHERS);
+    }
+    leave_queue(world, &queue, OTHERS - 1); /* the first waiter wakes, and lists the keys */
+    while (!queue.items[1].call) {
+        leave_queue(world, &queue, 1);
+    }
+    expect_only_the_oldest_holds(world, &queue);
+    leave_queue(world, &queue, 0);
+    expect_only_the_oldest_holds(world, &queue);
+}
+
+/* The metric counts the reads of all keys of the lock, but not the transactions that read listed keys. */
+TEST(most_handoffs_of_a_long_queue_do_not_read_all_keys)
+{
+    enum { HANDOFFS = 300 };
+    world_t *world = *state;
+    contenders_t queue = {.count = 0};
+    for (int64_t lease = 1; lease <= CONTENDERS; lease++) {
+        grant(world, lease, 1000);
+        join_queue(world, &queue, lease, true);
+    }
+    const metrics_t *metrics = virtual_node_metrics(world->node, ACTOR_GRPC_GATEWAY);
+    uint64_t before = metrics_get(metrics, METRIC_RANGES);
+    for (int i = 0; i < HANDOFFS; i++) {
+        leave_queue(world, &queue, 0);
+        expect_only_the_oldest_holds(world, &queue);
+    }
+    assert_in_range(metrics_get(metrics, METRIC_RANGES) - before, 1, HANDOFFS / 100);
 }
 
 /* The client's first call went to another member, which has failed. */
