@@ -51,20 +51,9 @@ static int apply_operation(applier_t *self, const envelope_t *envelope, answer_t
     case OP_RESTORE_KEYS: return apply_restoration(self, envelope->request, answer);
     case OP_MIGRATE: return apply_migration(self, envelope->request, answer, out);
     case OP_SECURE: return apply_secure(self, envelope->request, out);
-    case OP_CREDENTIAL_ADD:
-    case OP_CREDENTIAL_REVOKE:
-    case OP_AUTH_ENABLE:
-    case OP_AUTH_DISABLE:
-    case OP_AUTHENTICATE:
-    case OP_USER_ADD:
-    case OP_USER_DELETE:
-    case OP_USER_CHANGE_PASSWORD:
-    case OP_USER_GRANT_ROLE:
-    case OP_USER_REVOKE_ROLE:
-    case OP_ROLE_ADD:
-    case OP_ROLE_DELETE:
-    case OP_ROLE_GRANT_PERMISSION:
-    case OP_ROLE_REVOKE_PERMISSION: return apply_auth(self, envelope, answer);
+    }
+    if (envelope->op == OP_AUTHENTICATE || operation_changes_users(envelope->op)) {
+        return apply_auth(self, envelope, answer);
     }
     return APPLY_MALFORMED; /* another version's operation: skipping it would make members differ */
 }

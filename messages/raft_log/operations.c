@@ -61,6 +61,27 @@ bool operation_changes_keys(uint32_t op)
            op == OP_RESTORE_KEYS;
 }
 
+bool operation_changes_users(uint32_t op)
+{
+    switch (op) {
+    case OP_SECURE:
+    case OP_CREDENTIAL_ADD:
+    case OP_CREDENTIAL_REVOKE:
+    case OP_AUTH_ENABLE:
+    case OP_AUTH_DISABLE:
+    case OP_USER_ADD:
+    case OP_USER_DELETE:
+    case OP_USER_CHANGE_PASSWORD:
+    case OP_USER_GRANT_ROLE:
+    case OP_USER_REVOKE_ROLE:
+    case OP_ROLE_ADD:
+    case OP_ROLE_DELETE:
+    case OP_ROLE_GRANT_PERMISSION:
+    case OP_ROLE_REVOKE_PERMISSION: return true;
+    }
+    return false;
+}
+
 void repair_encode(const repair_t *self, buf_t *out)
 {
     buf_field_u64(out, PB_REPAIR_REQUEST_MEMBER, self->member);

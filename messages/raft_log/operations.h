@@ -69,6 +69,8 @@ enum {
 uint64_t operation_level(slice_t payload);
 /* Returns true if the operation can change keys, leases or history. OP_MIGRATE does not count. */
 bool operation_changes_keys(uint32_t op);
+/* Returns true if it can change users, roles or credentials. A login and OP_MIGRATE do not count. */
+bool operation_changes_users(uint32_t op);
 
 /* What OP_REPAIR says. */
 typedef struct {

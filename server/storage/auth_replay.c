@@ -55,33 +55,11 @@ void auth_replay_deinit(auth_replay_t *self)
     shared_unref(&self->store);
 }
 
-/* A login changes no row. */
-static bool changes_users(uint32_t op)
-{
-    switch (op) {
-    case OP_SECURE:
-    case OP_CREDENTIAL_ADD:
-    case OP_CREDENTIAL_REVOKE:
-    case OP_AUTH_ENABLE:
-    case OP_AUTH_DISABLE:
-    case OP_USER_ADD:
-    case OP_USER_DELETE:
-    case OP_USER_CHANGE_PASSWORD:
-    case OP_USER_GRANT_ROLE:
-    case OP_USER_REVOKE_ROLE:
-    case OP_ROLE_ADD:
-    case OP_ROLE_DELETE:
-    case OP_ROLE_GRANT_PERMISSION:
-    case OP_ROLE_REVOKE_PERMISSION: return true;
-    }
-    return false;
-}
-
 bool auth_replay_apply(auth_replay_t *self, const entry_t *entry)
 {
     envelope_t envelope;
     if (entry->type != ENTRY_NORMAL || envelope_decode(bytes_slice(entry->payload), &envelope) ||
-        !changes_users(envelope.op)) {
+        !operation_changes_users(envelope.op)) {
         return true;
     }
     entry_t next = *entry; /* the applier needs consecutive indexes */

@@ -60,22 +60,8 @@ static void measure(const api_t *self, call_t *call, uint32_t field)
     case OP_RESTORE:
     case OP_RESTORE_KEYS: /* etcd has none for these three */
     case OP_MIGRATE:
-    case OP_SECURE:
-    case OP_CREDENTIAL_ADD:
-    case OP_CREDENTIAL_REVOKE:
-    case OP_AUTH_ENABLE:
-    case OP_AUTH_DISABLE:
-    case OP_AUTHENTICATE:
-    case OP_USER_ADD:
-    case OP_USER_DELETE:
-    case OP_USER_CHANGE_PASSWORD:
-    case OP_USER_GRANT_ROLE:
-    case OP_USER_REVOKE_ROLE:
-    case OP_ROLE_ADD:
-    case OP_ROLE_DELETE:
-    case OP_ROLE_GRANT_PERMISSION:
-    case OP_ROLE_REVOKE_PERMISSION: break; /* not worth a histogram each */
-    default: assert(!"an operation without a name in the metrics");
+    case OP_AUTHENTICATE: break; /* not worth a histogram each */
+    default: assert(operation_changes_users(field));
     }
 }
 
