@@ -255,6 +255,7 @@ class SessionTest(unittest.TestCase):
         answer(sent()[b"late"], b"", Code.DEADLINE_EXCEEDED)
         write(b"unsent")
         ids = sent()
+        session.move(0)  # its recall has not been answered yet
         answer(ids[b""], b"", Code.OK)
         sent()
         answer(ids[b"unsent"], NOT_SENT_TEXT.encode())

@@ -31,6 +31,7 @@ static void on_done(client_call_t *call, uint64_t now_us);
 static void ask_status(client_session_t *self, uint64_t now_us)
 {
     client_session_recall(self);
+    self->is_status_final = self->is_failing_over || !self->member.accepts_recall;
     self->status_call = (client_call_t){.method = "etcdserverpb.Maintenance/Status",
                                         .is_repeatable = true,
                                         .deadline_us = now_us + CLIENT_QUESTION_US,
@@ -47,11 +48,11 @@ static void on_done(client_call_t *call, uint64_t now_us)
     if (call->code != GRPC_OK || !is_leaderless(call->answer)) {
         return;
     }
-    bool may_return = self->member.accepts_recall && !self->is_failing_over;
     client_session_move(self, now_us);
     /* The library retries its own writes. It waits for the application's unless that could let a lease expire. It then
      * asks once more, for the writes that it has sent since the last question. */
-    if (!client_calls_has_application_write(&self->calls) || (is_renewal_late && !may_return)) {
+    if (!client_calls_has_application_write(&self->calls) ||
+        (is_renewal_late && self->is_status_final)) {
         self->failover_until_us = now_us;
     } else if (is_renewal_late && self->is_failing_over) {
         self->is_renewal_late = true;

@@ -73,6 +73,7 @@ struct client_session {
     client_login_t login;
     client_expiry_t expiry;
     client_call_t status_call; /* asks whether the member has a leader */
+    bool is_status_final;      /* no write can return after that answer */
     bool is_renewal_late;      /* a renewal has timed out since the last answer to that */
     client_call_t endpoints_call;
     uint64_t ask_endpoints_us; /* earliest time to open it */

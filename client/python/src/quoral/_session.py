@@ -55,6 +55,7 @@ class Session:
         self.failover = Failover(endpoints, first, dial_timeout, nonce)
         self.requested_heartbeat, self.learns = heartbeat, learns
         self.status_call: Optional[Call] = None  # asks whether the member has a leader
+        self.is_status_final = False  # no write can return after that answer
         self.is_renewal_late = False  # a renewal has timed out since the last answer to that
         self.endpoints_call: Optional[Call] = None  # Native/Endpoints
         self.ask_endpoints_at = 0.0  # earliest time to open it
@@ -444,6 +445,7 @@ class Session:
     def _ask_status(self, now: float) -> None:
         """The link may be closed after the answer, so unsent writes must return before it."""
         self._recall()
+        self.is_status_final = self.moving_until is not None or not (self.member and self.member.accepts_recall)
         self.status_call = Call("etcdserverpb.Maintenance/Status", b"", self._status_ended, now + STATUS_TIMEOUT,
                                 is_repeatable=True)
         self.call(self.status_call, now)
@@ -455,13 +457,12 @@ class Session:
                 return
         except _wire.Malformed:
             return
-        may_return = self.member and self.member.accepts_recall and self.moving_until is None
         self.move(now)
         if self.moving_until is None:
             return
         # The library retries its own writes. It waits for the application's unless that could let a lease expire. It
         # then asks once more, for the writes that it has sent since the last question.
-        if not self.calls.has_application_write() or (is_renewal_late and not may_return):
+        if not self.calls.has_application_write() or (is_renewal_late and self.is_status_final):
             self.moving_until = now
         elif is_renewal_late:
             self.is_renewal_late = True
