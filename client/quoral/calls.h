@@ -41,9 +41,9 @@ QUORAL_API QUORAL_MUST_USE quoral_result_t *quoral_put(quoral_client_t *client, 
                                                        quoral_bytes_t value,
                                                        const quoral_put_options_t *options);
 
-/* Like quoral_put, but the key expires after `ttl_s` seconds (1 to 1,000,000,000), even if this program has exited. It
- * is never deleted early, and at most 2 seconds or 5% late. No election, restart or restore extends that. Such keys
- * share leases, so do not revoke theirs. `options` must not have a lease. */
+/* Like quoral_put, but the key expires after `ttl_s` seconds (1 to 1,000,000,000), even if this program has exited. By
+ * the members' clocks, it is never early, and at most 2 seconds or 5% late. No election, restart or restore extends
+ * that. Such keys share leases, so do not revoke theirs. `options` must not have a lease. */
 QUORAL_API QUORAL_MUST_USE quoral_result_t *quoral_put_ttl(quoral_client_t *client,
                                                            quoral_bytes_t key, quoral_bytes_t value,
                                                            int64_t ttl_s,

@@ -133,9 +133,9 @@ class Client(Scoped):
             timeout: Optional[float] = None, *, ttl: Optional[int] = None) -> Written:
         """Writes a key.
 
-        With `ttl`, the key expires after that many seconds, even if this program has exited. It is never deleted early,
-        and at most 2 seconds or 5% late, unless a leader is elected meanwhile. Such keys share leases, so do not revoke
-        or renew theirs. Each put replaces the key's TTL, and one without `ttl` removes it.
+        With `ttl`, the key expires after that many seconds, even if this program has exited. By the members' clocks,
+        it is never early, and at most 2 seconds or 5% late. No election, restart or restore extends that. Such keys
+        share leases, so do not revoke theirs. Each put replaces the key's TTL, and one without `ttl` removes it.
 
         With `lease`, the key is deleted when the lease expires or is revoked. With `previous`, the result includes the
         key-value that was replaced.
