@@ -14,7 +14,7 @@ static const flag_def_t import_flags[] = {
     {"under", 0, FLAG_STRING, "", "put the keys under this prefix, and join nested names with /"},
     {"prefix", 0, FLAG_STRING, "", "fail if a key in the file does not have this prefix"},
     {"delete", 0, FLAG_BOOL, "false", "delete the keys under --prefix that are not in the file"},
-    {"only-missing", 0, FLAG_BOOL, "false", "create missing keys, but do not overwrite any"},
+    {"only-missing", 0, FLAG_BOOL, "false", "create missing keys and lists, but do not change any"},
     {"dry-run", 0, FLAG_BOOL, "false", "show the changes without making them"},
     {0},
 };

@@ -7,7 +7,6 @@
 #include "base/xalloc.h"
 #include "cli/commands/keys/key_pages.h"
 #include "cli/commands/transfer/import_read.h"
-#include "cli/commands/transfer/old_items.h"
 #include "cli/kv_requests.h"
 
 /* Decides about a key that is in the file, in the cluster, or in both. Keys must arrive in order. */
@@ -24,8 +23,8 @@ static void compare(import_plan_t *self, const key_file_entry_t *wanted,
         if (!self->skipped && wanted && !wanted->is_leased) {
             self->skipped = wanted->key;
         }
-    } else if (wanted && present &&
-               (self->only_missing || slice_equal(before, kv_slice(state.value)))) {
+    } else if (wanted && (present ? self->only_missing || slice_equal(before, kv_slice(state.value))
+                                  : old_items_has(&self->kept_lists, kv_slice(state.key)))) {
         self->kept++;
     } else {
         self->created += !present;
@@ -44,7 +43,7 @@ static int compare_prefix(import_plan_t *self)
     const key_file_t *file = self->file;
     size_t at = 0;
     key_pages_t pages;
-    key_pages_begin(&pages, self->cli, self->delete_prefix, 0);
+    key_pages_begin(&pages, self->cli, self->delete_prefix, self->request.unchanged_since);
     for (const Mvccpb__KeyValue *kv = NULL; (kv = key_pages_key(&pages));
          key_pages_advance(&pages)) {
         int order = 1;
@@ -120,7 +119,14 @@ int import_plan_make(import_plan_t *self)
     quoral__restore_request__init(&self->request);
     /* Writes to other keys, such as an application's sessions and locks, must not fail the import. */
     self->request.only_changes = true;
-    int code = self->delete_prefix ? compare_prefix(self) : compare_keys(self);
+    /* Positions shift when a list is edited, so filling in its missing keys would mix the items of two lists. */
+    self->kept_lists = (old_items_t){
+        .cli = self->cli, .file = self->file, .revision_p = &self->request.unchanged_since};
+    int code = self->only_missing ? old_items_find_kept(&self->kept_lists) : EXIT_DONE;
+    if (code == EXIT_DONE) {
+        code = self->delete_prefix ? compare_prefix(self) : compare_keys(self);
+    }
+    old_items_deinit(&self->kept_lists);
     if (code == EXIT_DONE && self->bytes > LIMIT_RESTORE_BYTES) {
         return cli_fail(self->cli, EXIT_ERROR,
                         "the changes total %zu MiB, but one import is limited to %d MiB: import "

@@ -3,6 +3,7 @@
 
 #include "cli/commands/history/restore_call.h"
 #include "cli/commands/transfer/key_file.h"
+#include "cli/commands/transfer/old_items.h"
 
 typedef struct {
     cli_t *cli;
@@ -11,6 +12,7 @@ typedef struct {
     bool only_missing;
 
     Quoral__RestoreRequest request;
+    old_items_t kept_lists; /* only while the plan is made */
     size_t capacity;
     size_t bytes; /* an upper bound for the request, and for the one that undoes it */
     size_t created, updated, deleted, kept, leased;

@@ -24,6 +24,7 @@ typedef struct {
 /* A list in a nested file. Its items are the keys in which a number follows the prefix. */
 typedef struct {
     bytes_t *prefix;
+    bool has_name; /* false if the whole file is the list */
     bool
         is_implied; /* the file has a name without a value, which may be a list that has lost its last item */
 } key_file_list_t;

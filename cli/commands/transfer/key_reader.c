@@ -196,8 +196,8 @@ void key_reader_add_list(key_reader_t *self, const buf_t *path, bool is_implied)
     key_file_t *file = self->file;
     file->lists =
         xgrow(file->lists, &file->list_capacity, file->list_count + 1, sizeof *file->lists);
-    file->lists[file->list_count++] =
-        (key_file_list_t){key_under(self->options->under, buf_slice(path)), is_implied};
+    file->lists[file->list_count++] = (key_file_list_t){
+        key_under(self->options->under, buf_slice(path)), path->len > 0, is_implied};
 }
 
 char *key_reader_duplicate(slice_t key, size_t first_line, size_t line)

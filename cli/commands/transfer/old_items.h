@@ -1,4 +1,4 @@
-/* old_items: finds the keys that belong to the items of a file's lists in the cluster, but are not in the file.
+/* old_items: finds the items that a file's lists already have in the cluster, to replace or to keep them.
  * Embedded; one owner. */
 #pragma once
 
@@ -15,7 +15,10 @@ typedef struct {
     size_t bytes; /* of a request that deletes them */
 } old_items_t;
 
-/* The caller sets the first three fields, and calls old_items_deinit in any case. Returns 0, or prints the error and
- * returns an exit code. */
+/* The caller sets the first three fields, and calls old_items_deinit in any case. Both functions return 0, or print the
+ * error and return an exit code. This one finds the keys of items that are in the cluster, but not in the file. */
 int old_items_find(old_items_t *self) __attribute__((warn_unused_result));
+/* Finds the file's keys whose list exists in the cluster, even as an empty one. */
+int old_items_find_kept(old_items_t *self) __attribute__((warn_unused_result));
+bool old_items_has(const old_items_t *self, slice_t key);
 void old_items_deinit(old_items_t *self);

@@ -234,6 +234,27 @@ def test_a_list_replaces_the_old_one_and_nothing_else(app, old, new, left):
     assert pairs(app) == {b"/app/" + key.encode(): value.encode() for key, value in left.items()}
 
 
+@pytest.mark.parametrize("flags, edited", [
+    ((), "[]"), (("--prefix=/app/", "--delete"), "[b]"),
+], ids=["plain", "delete"])
+def test_seeding_keeps_an_edited_list_whole_and_creates_a_missing_one(app, flags, edited):
+    words = ("import", "-", "--under=/app/")
+    defaults = "users: [{name: eve, admin: 1}, {name: ann}]\nshort: [a, b]\nnew: [a, b]\nnew/2fa: x\nusers/max: 9\n"
+    app(*words, stdin=f"users: [{{name: ann}}]\nshort: {edited}\nnew/2fa: y\n")
+    before = pairs(app)
+    app(*words, "--only-missing", *flags, stdin=defaults)
+    assert pairs(app) == {**before, b"/app/new/0": b"a", b"/app/new/1": b"b", b"/app/users/max": b"9"}
+
+
+def test_seeding_adds_no_empty_list_to_a_filled_one_and_takes_no_prefix_for_a_list(app):
+    app("import", "-", "--under=/app/", stdin="filled: [a]\nfile: x\n")
+    before = pairs(app)
+    app("import", "-", "--under=/app/", "--only-missing", stdin="filled: []")
+    for text in "[a]", "[b, a]":
+        app("import", "-", "--under=/app/file/", "--only-missing", stdin=text)
+    assert pairs(app) == {**before, b"/app/file/0": b"a"}
+
+
 def test_old_items_survive_seeding_and_a_dry_run_and_return_with_undo(app):
     def lists(items):
         return "".join("list%d: %s\n" % (i, items) for i in range(150))
