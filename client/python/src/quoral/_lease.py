@@ -32,8 +32,8 @@ class LeaseState(enum.IntEnum):
     """The state of a lease.
 
     PENDING: not granted yet. ALIVE: it cannot have expired yet. UNSURE: it may be gone, because it was not renewed
-    within its TTL or since a restore. LOST: the server no longer has it. RELEASED: it was closed. If the cluster was
-    unavailable for a whole TTL, the client revokes it when the cluster is back.
+    within its TTL or since a restore. LOST: the server no longer has it. RELEASED: it was closed. A lease that is
+    closed while the cluster is unavailable is revoked when the cluster is back.
     """
 
     PENDING = 0
