@@ -261,6 +261,31 @@ class SessionTest(unittest.TestCase):
         answer(ids[b"unsent"], NOT_SENT_TEXT.encode())
         self.assertEqual((list(sent()), session.link.number, errors), ([b"unsent"], 2, {}))
 
+    def test_a_late_renewal_does_not_hurry_the_failover_from_the_next_member(self):
+        session, errors, write, sent, answer = two_members()
+        write(b"unsent")
+        session.call(Call("etcdserverpb.Lease/LeaseKeepAlive", b"late", lambda call, now: None, is_repeatable=True), 0)
+        ids = sent()
+        answer(ids[b"late"], b"", Code.DEADLINE_EXCEEDED)
+        answer(sent()[b""], b"", Code.OK)
+        answer(ids[b"unsent"], NOT_SENT_TEXT.encode())
+        self.assertEqual((list(sent()), session.link.number), ([b"unsent"], 2))
+        session.call(Call("etcdserverpb.KV/Range", b"late", lambda call, now: None, is_repeatable=True), 0)
+        answer(sent()[b"late"], b"", Code.DEADLINE_EXCEEDED)
+        answer(sent()[b""], b"", Code.OK)
+        self.assertEqual((sent(), session.link.number, errors), ({}, 2, {}))
+
+    def test_a_late_renewal_leaves_at_once_while_a_new_credential_waits_for_a_write(self):
+        session, _, write, sent, answer = two_members()
+        write(b"begun")
+        session.call(Call("etcdserverpb.Lease/LeaseKeepAlive", b"late", lambda call, now: None, is_repeatable=True), 0)
+        late = sent()[b"late"]
+        session.rotate(0)
+        answer(late, b"", Code.DEADLINE_EXCEEDED)
+        answer(sent()[b""], b"", Code.OK)
+        sent()
+        self.assertEqual(session.link.number, 2)
+
     def test_a_lease_is_renewed_while_a_failover_waits_for_a_write(self):
         session, _, write, sent, _ = two_members()
         write(b"begun")

@@ -142,6 +142,7 @@ static void give_up(client_session_t *self, const char *reason, client_loss_t lo
                          stay, now_us);
     drop_call(self, &self->endpoints_call);
     drop_call(self, &self->status_call);
+    self->is_renewal_late = false;
     abandon_flight(self, now_us);
     client_session_fail_overtaken(self, now_us);
 }

@@ -50,9 +50,9 @@ static void on_done(client_call_t *call, uint64_t now_us)
     }
     client_session_move(self, now_us);
     /* The library retries its own writes. It waits for the application's unless that could let a lease expire. It then
-     * asks once more, for the writes that it has sent since the last question. */
-    if (!client_calls_has_application_write(&self->calls) ||
-        (is_renewal_late && self->is_status_final)) {
+     * asks once more, for the writes that it has sent since the last question. A rotation blocks that question. */
+    bool is_final = self->is_status_final || self->rotation != ROTATION_NONE;
+    if (!client_calls_has_application_write(&self->calls) || (is_renewal_late && is_final)) {
         self->failover_until_us = now_us;
     } else if (is_renewal_late && self->is_failing_over) {
         self->is_renewal_late = true;

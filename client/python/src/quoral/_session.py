@@ -131,6 +131,7 @@ class Session:
             if call:
                 self.calls.remove(call)
         self.endpoints_call, self.status_call, self.ask_endpoints_at = None, None, 0.0
+        self.is_renewal_late = False
         self._abandon_flight(now)
         self._fail_overtaken(now)
 
@@ -461,8 +462,9 @@ class Session:
         if self.moving_until is None:
             return
         # The library retries its own writes. It waits for the application's unless that could let a lease expire. It
-        # then asks once more, for the writes that it has sent since the last question.
-        if not self.calls.has_application_write() or (is_renewal_late and self.is_status_final):
+        # then asks once more, for the writes that it has sent since the last question. A rotation blocks that question.
+        is_final = self.is_status_final or self.rotating_until is not None
+        if not self.calls.has_application_write() or (is_renewal_late and is_final):
             self.moving_until = now
         elif is_renewal_late:
             self.is_renewal_late = True

@@ -26,6 +26,9 @@ typedef struct {
     bool has_two_endpoints;  /* the first two servers are configured, instead of only the first */
     bool is_old;             /* WELCOME lacks lists_endpoints */
     bool wants_login;
+    bool accepts_recall;
+    unsigned recalls;
+    uint64_t unsent;   /* the ID of a write that the second RECALL returns */
     uint64_t leader;   /* what Maintenance/Status reports */
     unsigned statuses; /* the number of such calls */
     uint64_t round_trip_us; /* to a server that only accepts connections */
@@ -80,6 +83,7 @@ static void greet(rig_t *rig, size_t server, uint64_t hello)
         buf_field_u64(&body, PB_NATIVE_WELCOME_CALLS_MAX, 64);
         buf_field_u64(&body, PB_NATIVE_WELCOME_WINDOW_BYTES, 1 << 20);
         buf_field_u64(&body, PB_NATIVE_WELCOME_LISTS_ENDPOINTS, !rig->is_old);
+        buf_field_u64(&body, PB_NATIVE_WELCOME_ACCEPTS_RECALL, rig->accepts_recall);
         rig->sent = 0;
         say(rig, NATIVE_WELCOME, hello, 0, buf_slice(&body));
         buf_deinit(&body);
@@ -94,6 +98,9 @@ static void answer(rig_t *rig, const native_message_t *message)
         greet(rig, server, call);
     } else if (message->header.command == NATIVE_PING) {
         say(rig, NATIVE_PONG, 0, 0, slice(NULL, 0));
+    } else if (message->header.command == NATIVE_RECALL && ++rig->recalls == 2 && rig->unsent) {
+        say(rig, NATIVE_DONE, rig->unsent, GRPC_UNAVAILABLE,
+            slice_str(api_error_text(API_NOT_SENT)));
     } else if (message->header.command == NATIVE_CALL) {
         rig->calls[server]++;
         if (slice_equal(message->method, slice_str("etcdserverpb.Auth/Authenticate"))) {
@@ -500,6 +507,48 @@ TEST(leaving_a_member_without_a_leader_waits_for_the_writes_of_the_application)
     run_for(&rig, 2 * SECOND_US);
     expect_on(&rig, 0);
     run_for(&rig, SECOND_US);
+    expect_on(&rig, 2);
+    end(&rig);
+}
+
+static void let_time_out(rig_t *rig, const char *method)
+{
+    client_call_t call = {.method = method,
+                          .is_repeatable = true,
+                          .deadline_us = rig->now_us + SECOND_US,
+                          .on_done = ignore_result};
+    client_session_call(rig->session, &call, rig->now_us);
+    run_for(rig, SECOND_US);
+    assert_false(client_call_is_open(&call));
+}
+
+TEST(a_late_renewal_does_not_hurry_the_failover_from_the_next_member)
+{
+    rig_t rig = {.behavior[2] = SERVES, .accepts_recall = true};
+    client_call_t write;
+    connect_rig(&rig, 1);
+    report(&rig, "+-");
+    send_write(&rig, &write, true, 60 * SECOND_US);
+    rig.unsent = write.id;
+    let_time_out(&rig, "etcdserverpb.Lease/LeaseKeepAlive");
+    run_for(&rig, SECOND_US);
+    expect_on(&rig, 2);
+    assert_int_not_equal(write.id, 0);
+    let_time_out(&rig, "etcdserverpb.KV/Range");
+    expect_on(&rig, 2);
+    assert_true(client_call_is_open(&write));
+    end(&rig);
+}
+
+TEST(a_late_renewal_leaves_at_once_while_a_new_credential_waits_for_a_write)
+{
+    rig_t rig = {.behavior[2] = SERVES, .accepts_recall = true};
+    client_call_t write;
+    connect_rig(&rig, 1);
+    report(&rig, "+-");
+    send_write(&rig, &write, true, 60 * SECOND_US);
+    client_session_rotate(rig.session, rig.now_us);
+    let_time_out(&rig, "etcdserverpb.Lease/LeaseKeepAlive");
     expect_on(&rig, 2);
     end(&rig);
 }
