@@ -151,6 +151,8 @@ void api_call_half_close(api_t *self, uint64_t call, uint64_t now_us);
 void api_call_cancel(api_t *self, uint64_t call);
 /* Ends the call with API_NOT_SENT if it is a write that is waiting for a leader. */
 void api_call_recall(api_t *self, uint64_t call);
+/* Such a write also ends this long before its deadline, which is less than the libraries' pause before they resend. */
+enum { API_UNSENT_NOTICE_US = 100000 };
 /* `bytes` of the call's messages have left for the socket: streams go on from this. */
 void api_call_sent(api_t *self, uint64_t call, size_t bytes);
 /* Back pressure. Returns true if the connection should send a request of `bytes` now (0 = small, or not known). If not,

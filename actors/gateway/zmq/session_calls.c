@@ -358,6 +358,8 @@ static void take_request(sessions_t *self, session_t *session, session_request_t
     if (refusal) {
         bytes_unref(&request->body);
         session_end_call(self, request->call, GRPC_RESOURCE_EXHAUSTED, refusal);
+    } else {
+        self->next_tick_us = earlier(self->next_tick_us, session_return_due_us(self, call));
     }
 }
 

@@ -64,6 +64,17 @@ bool sessions_may_leave(const sessions_t *self, uint64_t id)
     return session->upload.id == 0;
 }
 
+static bool is_queued_write(const session_call_t *call)
+{
+    return !call->begun && (call->method == METHOD_PUT || call->method == METHOD_DELETE_RANGE ||
+                            call->method == METHOD_TXN);
+}
+
+static void return_write(sessions_t *self, uint64_t id)
+{
+    session_end_call(self, id, api_error_code(API_NOT_SENT), api_error_text(API_NOT_SENT));
+}
+
 /* All writes return in one step, so that a leader cannot be elected between an earlier and a later one. That includes
  * the ordered ones that still wait in front of the request core. */
 void session_on_recall(sessions_t *self, session_t *session)
@@ -81,14 +92,40 @@ void session_on_recall(sessions_t *self, session_t *session)
         if (call->begun) {
             self->touched = true;
             api_call_recall(self->api, id);
-        } else if (call->method == METHOD_PUT || call->method == METHOD_DELETE_RANGE ||
-                   call->method == METHOD_TXN) {
-            session_end_call(self, id, api_error_code(API_NOT_SENT), api_error_text(API_NOT_SENT));
+        } else if (is_queued_write(call)) {
+            return_write(self, id);
         }
         if (!session_call_find(self, id)) {
             id_map_again(&at);
         }
     }
+}
+
+uint64_t session_return_due_us(const sessions_t *self, const session_call_t *call)
+{
+    bool may_return = call->session->recalls && is_queued_write(call) &&
+                      call->deadline_us != DEADLINE_NONE && api_status(self->api).leader == 0;
+    return may_return ? call->deadline_us - earlier(call->deadline_us, API_UNSENT_NOTICE_US)
+                      : DEADLINE_NONE;
+}
+
+uint64_t session_return_due_writes(sessions_t *self, session_t *session)
+{
+    bool may_have_any = session->waiting.count && api_status(self->api).leader == 0;
+    uint64_t next_us = DEADLINE_NONE;
+    size_t at = 0;
+    void *known = NULL;
+    while (may_have_any && (known = id_map_next(&session->calls, &at))) {
+        const session_call_t *call = &self->slots[(uintptr_t)known - 1];
+        uint64_t due_us = session_return_due_us(self, call);
+        if (due_us <= self->now_us) {
+            return_write(self, session_call_id(self, call));
+            id_map_again(&at);
+        } else {
+            next_us = earlier(next_us, due_us);
+        }
+    }
+    return next_us;
 }
 
 void sessions_drop(sessions_t *self, slice_t route)

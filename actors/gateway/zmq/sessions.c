@@ -531,7 +531,8 @@ static bool look_at(sessions_t *self, session_t *session)
         asked_us = self->now_us;
     }
     uint64_t soonest_us = self->now_us + TICK_MIN_US;
-    uint64_t due_us = asked_us + session->heartbeat_us;
+    uint64_t due_us =
+        earlier(asked_us + session->heartbeat_us, session_return_due_writes(self, session));
     tick_by(self, due_us > soonest_us ? due_us : soonest_us);
     return true;
 }

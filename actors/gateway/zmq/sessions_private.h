@@ -219,6 +219,11 @@ void session_drop_upload(sessions_t *self, session_t *session);
 void session_on_end(sessions_t *self, session_t *session, uint64_t call);
 void session_on_cancel(sessions_t *self, session_t *session, uint64_t call);
 void session_on_recall(sessions_t *self, session_t *session);
+/* Without a leader, a write can wait behind reads until its deadline, and the request core never sees it. The first
+ * returns when such a call is due to end with API_NOT_SENT, or DEADLINE_NONE. The second ends those that are due, and
+ * returns when the next one is. */
+uint64_t session_return_due_us(const sessions_t *self, const session_call_t *call);
+uint64_t session_return_due_writes(sessions_t *self, session_t *session);
 /* Ends a call from our side, also at the request core. */
 void session_end_call(sessions_t *self, uint64_t id, grpc_code_t code, const char *text);
 /* Hands a request to the request core. Takes what it holds. */

@@ -223,8 +223,7 @@ bool api_is_returnable(const api_t *self, const call_t *call)
 /* At its own deadline, a library must assume that the write may have happened. So it is told just before. */
 api_error_t api_verdict_on_leaderless(const api_t *self, const call_t *call)
 {
-    enum { NOTICE_US = 100000 }; /* less than the libraries' pause before they resend */
-    bool is_due = self->now_us + NOTICE_US >= call->client_due_us &&
+    bool is_due = self->now_us + API_UNSENT_NOTICE_US >= call->client_due_us &&
                   self->now_us >= call->started_us + REFUSAL_DELAY_US;
     return is_due && api_is_returnable(self, call) ? API_NOT_SENT : API_NONE;
 }

@@ -885,3 +885,33 @@ TEST(a_member_without_a_leader_returns_writes_to_a_client_that_has_asked_for_tha
     say(rig, "a", NATIVE_RECALL, 0);
     hear_failed(rig, "a", 1, GRPC_UNAVAILABLE, api_error_text(API_NOT_SENT));
 }
+
+TEST(a_write_that_waits_behind_reads_returns_before_its_deadline_if_there_is_no_leader)
+{
+    enum { READS = 5, TIMEOUT_MS = 500 };
+    rig_t *rig = rig_of(state);
+    const slice_t hello = slice((const uint8_t[]){PB_NATIVE_HELLO_RECALLS << 3, true}, 2);
+    const slice_t write[] = {slice_str("etcdserverpb.KV/Put"), slice_str("x")};
+    const native_header_t header = {
+        .command = NATIVE_CALL, .call = READS + 1, .flags = NATIVE_FLAG_END, .argument = TIMEOUT_MS};
+    rig->api->hold = true;
+    for (unsigned variant = 0; variant < 3; variant++) {
+        bool has_leader = variant == 1;
+        bool recalls = variant != 2;
+        rig->api->status.leader = has_leader;
+        say_parts(rig, "a", &(native_header_t){.command = NATIVE_HELLO}, &hello, recalls);
+        hear(rig, "a", NATIVE_WELCOME);
+        for (uint64_t id = 1; id <= READS; id++) {
+            call_with(rig, "a", id, "etcdserverpb.KV/Range", "x", NATIVE_FLAG_END);
+        }
+        say_parts(rig, "a", &header, write, 2);
+        run_to(rig, rig->now_us + TIMEOUT_MS * 1000ULL - API_UNSENT_NOTICE_US - 1);
+        hear_nothing(rig);
+        run_to(rig, rig->now_us + 1);
+        if (recalls && !has_leader) {
+            hear_failed(rig, "a", READS + 1, GRPC_UNAVAILABLE, api_error_text(API_NOT_SENT));
+        }
+        hear_nothing(rig);
+        sessions_drop(rig->sessions, slice_str("a"));
+    }
+}
