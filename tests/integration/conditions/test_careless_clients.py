@@ -290,20 +290,23 @@ def fill(admin: Client, kind: str, count: int, key_bytes: int = 30) -> None:
     assert errors.total() < count / 2
 
 
-def test_gateways_do_not_compile_the_rights_after_each_change(new_cluster) -> None:
+def test_a_member_does_not_compile_the_rights_after_each_change(new_cluster) -> None:
     """A gateway that did so fell behind a series of changes, and delayed keepalives until leases expired."""
     cluster = new_cluster("--gateways=2", secret=True, size=1, timing=CALM)
     member = cluster.members[0]
     admin = Client(member, CredentialCalls(member.target, cluster.credentials("root")))
     for role in careless.SHARED_ROLES:
         cluster.administer("role", "add", role)
+
+    def cpu_of_changes_s(prefix: str) -> float:
+        before_s = cpu_s(member.process, "applier") + cpu_s(member.process, "gateway")
+        for number in range(300):
+            admin.call("Auth/RoleAdd", careless.auth.AuthRequest(name="%s%d" % (prefix, number)))
+        return cpu_s(member.process, "applier") + cpu_s(member.process, "gateway") - before_s
+
+    few_users_s = cpu_of_changes_s("early")
     fill(admin, "users", 12000)
-    before_s = {name: cpu_s(member.process, name) for name in ("applier", "gateway")}
-    for number in range(100):
-        admin.call("Auth/RoleAdd", careless.auth.AuthRequest(name="new%d" % number))
-    used_s = {name: cpu_s(member.process, name) - before_s[name] for name in before_s}
-    print(used_s)
-    assert used_s["gateway"] < used_s["applier"]
+    assert cpu_of_changes_s("late") < 5 * few_users_s + 0.2
 
 
 @pytest.mark.hunt
