@@ -237,6 +237,12 @@ class SessionTest(unittest.TestCase):
             sent(now)
             self.assertEqual(session.link.number, link)
 
+    def test_an_unsent_grant_is_repeated_without_a_growing_pause(self):
+        session, _, _, sent, answer = two_members(["tcp://a:1"])
+        session.call(Call("a.B/C", b"grant", lambda call, now: None, 1, is_repeatable=True), 0)
+        for step in range(8):
+            answer(sent(step / 10)[b"grant"], NOT_SENT_TEXT.encode())
+
     def test_a_late_renewal_takes_an_unsent_write_to_the_next_member(self):
         session, errors, write, sent, answer = two_members()
         write(b"unsent")

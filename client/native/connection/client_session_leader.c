@@ -91,6 +91,8 @@ bool client_session_resend_if_unsent(client_session_t *self, client_call_t *call
     if (is_resent) {
         client_calls_wait_again(&self->calls, call);
         pause_writes(self, now_us);
+    } else {
+        call->refusals = 0; /* it has waited at the member, and a backoff would end it early */
     }
     if (is_resent && ++call->refusals % REFUSALS_IN_A_ROW == 0) {
         client_session_move(self, now_us);

@@ -384,6 +384,8 @@ class Session:
             self.calls.wait_again(call)
             self._pause_writes(now)
             call.refusals += 1
+        else:
+            call.refusals = 0  # it has waited at the member, and a backoff would end it early
         if is_resent and call.refusals % REFUSALS_IN_A_ROW == 0:
             self.move(now)
         elif now + RESEND_PAUSE >= call.deadline:  # this is its timeout
