@@ -14,6 +14,14 @@ void buf_deinit(buf_t *self)
     *self = (buf_t){0};
 }
 
+void buf_wipe(buf_t *self)
+{
+    if (self->data) {
+        explicit_bzero(self->data, self->capacity);
+    }
+    buf_deinit(self);
+}
+
 void buf_clear(buf_t *self)
 {
     self->len = 0;

@@ -12,6 +12,8 @@ typedef struct {
 
 void buf_deinit(buf_t *self); /* may be called twice */
 void buf_clear(buf_t *self);  /* keeps the memory */
+/* Like buf_deinit, for secrets: overwrites all of the memory first. */
+void buf_wipe(buf_t *self);
 /* More memory, for `len` more bytes at the end. */
 void buf_grow(buf_t *self, size_t len);
 void buf_advance(buf_t *self, size_t len);

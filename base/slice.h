@@ -69,3 +69,8 @@ static inline bool slice_starts_with(slice_t a, slice_t prefix)
 {
     return a.len >= prefix.len && (prefix.len == 0 || memcmp(a.data, prefix.data, prefix.len) == 0);
 }
+
+static inline bool slice_ends_with(slice_t a, slice_t suffix)
+{
+    return a.len >= suffix.len && slice_equal(slice_skip(a, a.len - suffix.len), suffix);
+}

@@ -19,10 +19,63 @@ bool host_port_split(slice_t text, host_port_t *out)
     *out = (host_port_t){
         .host = has_brackets ? slice(text.data + 1, len - 2) : slice(text.data, len),
         .has_brackets = has_brackets,
+        .has_port = true,
         .port = port,
         .port_number = number > 0 && number <= UINT16_MAX ? (uint16_t)number : 0,
     };
     return true;
+}
+
+static bool has_colon(slice_t text)
+{
+    return text.len > 0 && memchr(text.data, ':', text.len);
+}
+
+host_port_t host_port_parse(slice_t text)
+{
+    bool opens = slice_starts_with(text, slice_str("["));
+    if (opens && slice_ends_with(text, slice_str("]"))) {
+        return (host_port_t){.host = slice(text.data + 1, text.len - 2), .has_brackets = true};
+    }
+    host_port_t parts;
+    if (host_port_split(text, &parts) && (opens ? parts.has_brackets : !has_colon(parts.host))) {
+        return parts;
+    }
+    return (host_port_t){.host = text};
+}
+
+/* Appends everything before the port. */
+static void append_host(buf_t *out, const char *scheme, slice_t host)
+{
+    bool is_ipv6 = has_colon(host);
+    if (scheme) {
+        buf_printf(out, "%s://", scheme);
+    }
+    buf_text(out, is_ipv6 ? "[" : "");
+    buf_append(out, host.data, host.len);
+    buf_text(out, is_ipv6 ? "]:" : ":");
+}
+
+char *host_port_join(const char *scheme, const char *host, const char *port)
+{
+    buf_t text = {0};
+    append_host(&text, scheme, slice_str(host));
+    buf_text(&text, port);
+    return buf_take_text(&text);
+}
+
+char *host_port_join_number(const char *scheme, const char *host, unsigned port)
+{
+    buf_t text = {0};
+    append_host(&text, scheme, slice_str(host));
+    buf_number(&text, port);
+    return buf_take_text(&text);
+}
+
+void host_port_append(buf_t *out, slice_t host, unsigned port)
+{
+    append_host(out, NULL, host);
+    buf_number(out, port);
 }
 
 bool host_is_loopback(const char *host)

@@ -1,4 +1,4 @@
-/* text: converts text files to UTF-8 from the encodings that editors use, and splits text. Pure.
+/* text: converts text files to UTF-8 from the encodings that editors use, and compares strings. Pure.
  *
  * This folder handles text that people write or read. A file is converted here and normalized by text_lines.h, so that
  * its parser sees one form. Values follow Go's syntax (go_value.h), so that etcd's settings mean the same here. Output
@@ -12,18 +12,12 @@
  * message. */
 const char *text_decode(slice_t content, buf_t *out) __attribute__((warn_unused_result));
 
-/* Returns the part of *rest before the first separator, or all of it, and advances *rest past the separator. */
-static inline slice_t text_cut(slice_t *rest, char separator)
+static inline bool text_starts_with(const char *text, const char *prefix)
 {
-    const uint8_t *end = rest->len ? memchr(rest->data, separator, rest->len) : NULL;
-    slice_t part = slice(rest->data, end ? (size_t)(end - rest->data) : rest->len);
-    *rest = slice_skip(*rest, part.len + (end != NULL));
-    return part;
+    return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-static inline bool text_ends_with(const char *text, const char *end)
+static inline bool text_ends_with(const char *text, const char *suffix)
 {
-    size_t len = strlen(text);
-    size_t end_len = strlen(end);
-    return len >= end_len && strcmp(text + len - end_len, end) == 0;
+    return slice_ends_with(slice_str(text), slice_str(suffix));
 }

@@ -14,5 +14,5 @@ add_library(quoral SHARED $<TARGET_OBJECTS:native_client> $<TARGET_OBJECTS:nativ
 target_link_libraries(quoral PRIVATE quoral_flags net_shell zmtp PkgConfig::JANSSON PkgConfig::ZMQ Threads::Threads)
 
 set(own_archives native_client native_client_shell)
-set(used_archives zmtp net_shell net messages base)
+set(used_archives zmtp net_shell net messages base_shell base)
 include(libquoral.cmake)

@@ -5,7 +5,6 @@
 #include <yaml.h>
 
 #include "base/text/confusable.h"
-#include "base/text/text.h"
 #include "base/xalloc.h"
 
 static bool is_blank(uint8_t byte)
@@ -113,7 +112,7 @@ char *yaml_diagnose_lines(slice_t text, size_t first, size_t last)
 {
     char *cause = NULL;
     for (size_t number = 0; text.len > 0 && number <= last && !cause; number++) {
-        slice_t line = text_cut(&text, '\n');
+        slice_t line = slice_take_until(&text, '\n');
         if (number >= first) {
             cause = explain(line, number + 1);
         }
@@ -154,7 +153,7 @@ static bool fails_without(slice_t text, size_t first, size_t last)
     buf_append(&trial, text.data, text.len);
     slice_t rest = text;
     for (size_t number = 0; rest.len > 0 && number <= last; number++) {
-        slice_t line = text_cut(&rest, '\n');
+        slice_t line = slice_take_until(&rest, '\n');
         char *cause = number >= first ? explain(line, number + 1) : NULL;
         if (cause) {
             memset(trial.data + (line.data - text.data), ' ', line.len);

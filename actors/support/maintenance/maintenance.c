@@ -9,7 +9,6 @@
 #include <stdlib.h>
 
 #include "actors/support/maintenance/maintenance_private.h"
-#include "base/text/text.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
@@ -161,7 +160,7 @@ static void on_conflict(maintenance_t *self, msg_conflict_t *conflict, uint64_t 
     conflict->others = NULL;
     uint64_t count = 0;
     for (slice_t rest = bytes_slice(self->conflict.others); rest.len > 0; count++) {
-        (void)text_cut(&rest, '\n');
+        (void)slice_take_until(&rest, '\n');
     }
     metrics_set(self->metrics, METRIC_IN_CONFLICT, conflict->own != CONFLICT_NONE);
     metrics_set(self->metrics, METRIC_CONFLICTING_PEERS, count);

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "actors/support/maintenance/maintenance_private.h"
-#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "messages/open_join.h"
@@ -117,7 +116,7 @@ static void put_conflicts(const msg_conflict_t *conflict, buf_t *out)
         put_problem(out, slice_str(conflict_explain(conflict->own)), "");
     }
     for (slice_t rest = bytes_slice(conflict->others); rest.len > 0;) {
-        put_problem(out, text_cut(&rest, '\n'), "");
+        put_problem(out, slice_take_until(&rest, '\n'), "");
     }
 }
 

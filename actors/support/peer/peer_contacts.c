@@ -2,13 +2,12 @@
  * because a copy of a member has the ID of its original. */
 #include "actors/support/peer/peer_private.h"
 #include "base/containers/hash.h"
-#include "base/text/text.h"
 
 /* With --secret, a founder that is listed with http:// advertises https://. */
 static slice_t cut_address(slice_t *urls)
 {
-    slice_t url = text_cut(urls, '\0');
-    (void)text_cut(&url, ':');
+    slice_t url = slice_take_until(urls, '\0');
+    (void)slice_take_until(&url, ':');
     return url;
 }
 
@@ -74,7 +73,7 @@ void contacts_ask_named(peer_t *self, uint64_t now_us, outbox_t *out)
         return;
     }
     for (slice_t rest = bytes_slice(self->named_urls); rest.len > 0;) {
-        slice_t url = text_cut(&rest, '\0');
+        slice_t url = slice_take_until(&rest, '\0');
         peer_link_t *link = is_member_at(self, url) ? NULL : contacts_open(self, url, now_us, out);
         if (link) {
             link->ask_until_us = now_us + CONFLICT_LEADERLESS * self->silent_us;

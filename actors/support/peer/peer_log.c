@@ -1,7 +1,6 @@
 #include "actors/support/peer/peer_log.h"
 
 #include "base/text/json_writer.h"
-#include "base/text/text.h"
 
 void peer_log_established(const peer_cfg_t *cfg, uint64_t member, outbox_t *out)
 {
@@ -38,7 +37,7 @@ static void log_member(const peer_cfg_t *cfg, const member_line_t *line,
     json_writer_t json = {.out = &list};
     json_write_open(&json, NULL, '[');
     for (slice_t urls = bytes_slice(member->urls); urls.len > 0;) {
-        json_write_slice(&json, NULL, text_cut(&urls, '\0'));
+        json_write_slice(&json, NULL, slice_take_until(&urls, '\0'));
     }
     json_write_close(&json, ']');
     outbox_log(out, LEVEL_INFO, line->text,

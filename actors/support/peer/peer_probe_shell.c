@@ -10,7 +10,6 @@
 #include "actors/support/peer/peer_join_shell.h"
 #include "actors/support/peer/reach_shell.h"
 #include "actors/support/peer/roster.h"
-#include "base/text/text.h"
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -253,7 +252,7 @@ void peer_probe_add_member(peer_probe_t *self, uint64_t id, const bytes_t *urls)
 {
     slice_t left = bytes_slice(urls);
     while (left.len > 0 && self->count < LIMIT_JOIN_URLS) {
-        slice_t url = text_cut(&left, '\0');
+        slice_t url = slice_take_until(&left, '\0');
         self->targets[self->count++] =
             (probe_target_t){.member = id, .url = xstrndup(url.data, url.len)};
     }

@@ -5,7 +5,6 @@
 #include "base/text/confusable.h"
 #include "base/text/go_value.h"
 #include "base/text/redact.h"
-#include "base/text/text.h"
 #include "base/text/text_lines.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
@@ -139,7 +138,7 @@ char *program_list_parse(slice_t content, program_list_t *out)
     slice_t rest = buf_slice(&text);
     for (size_t number = 1; !error && rest.len > 0; number++) {
         strings_t words = {0};
-        char *reason = split(text_cut(&rest, '\n'), &words);
+        char *reason = split(slice_take_until(&rest, '\n'), &words);
         reason = reason || words.n == 0 ? reason : parse_words(out, &words);
         for (size_t i = 0; reason && i < words.n;
              i++) { /* the file may be another one, with secrets */

@@ -6,7 +6,6 @@
 #include "base/encoding/base64.h"
 #include "base/text/go_quote.h"
 #include "base/text/json_writer.h"
-#include "base/text/text.h"
 #include "base/text/utf8.h"
 #include "cli/commands/transfer/key_file.h"
 #include "messages/yaml/yaml_events.h"
@@ -64,7 +63,7 @@ static void write_block(buf_t *out, slice_t text)
 {
     buf_text(out, text.data[text.len - 1] == '\n' ? "|" : "|-");
     while (text.len > 0) {
-        slice_t line = text_cut(&text, '\n');
+        slice_t line = slice_take_until(&text, '\n');
         buf_text(out, line.len ? "\n  " : "\n");
         buf_append(out, line.data, line.len);
     }

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/text/confusable.h"
-#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "cli/commands/transfer/key_reader.h"
 
@@ -38,7 +37,7 @@ static bool line_hides_value(nested_t *self)
 {
     slice_t line = {0};
     for (; self->checked_lines < self->reader->event.line; self->checked_lines++) {
-        line = text_cut(&self->unchecked, '\n');
+        line = slice_take_until(&self->unchecked, '\n');
     }
     for (size_t i = 1; i + 1 < line.len; i++) {
         if (strchr(" \t", line.data[i - 1]) && strchr("#&", line.data[i])) {
