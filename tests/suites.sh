@@ -11,14 +11,12 @@ extended_packages=("${lint_packages[@]}" "${image_packages[@]}" g++ clang libcla
     debhelper dh-python mmdebstrap systemd python3-setuptools
     python3-wheel nodejs nghttp2-client e2fsprogs xfsprogs btrfs-progs ruby-foreman iptables
     jq chromium chromium-driver python3-selenium libnss3-tools fonts-wqy-microhei haproxy nginx-light dnsmasq-base
-    python3-websocket unbound prometheus rclone fuse3 node-express gunicorn
-    node-diff) # to build the releases up to 0.19.4
+    python3-websocket unbound prometheus rclone fuse3 node-express gunicorn)
 hunt_packages=(uwsgi-plugin-python3 valgrind patroni python3-etcd python3-cryptography postgresql debootstrap rsync
     runsc strace age python3-flask python3-fastapi python3-uvicorn python3-celery python3-django)
 kubelet_packages=(containernetworking-plugins procps) # containerd and runc come with Docker
 arm64_packages=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
-bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd iptables e2fsprogs
-    node-diff) # to build the libraries of 0.19.4, which run beside a sick member
+bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd iptables e2fsprogs)
 
 export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
 unset PYTHONDONTWRITEBYTECODE # container images often set it, and each test program would compile its modules again
@@ -241,15 +239,6 @@ optional_parts=(soak kubelets) # a round is complete without these
 # Parts may run in several terminals at once, and share the build directories.
 hunt_build() { (flock 9 && compile "$@") 9>"build/$1.lock"; }
 
-# build_hunt_releases SEED. A test that names another release builds it when it runs.
-build_hunt_releases() {
-    local name names
-    names=$(PYTHONPATH=tests/integration /usr/bin/python3 -m harness.released "$1") || return
-    for name in $names; do
-        tests/released/build "$name" || return
-    done
-}
-
 # hunt_part NAME SEED
 hunt_part() {
     local resumable=(--seed "$2" --passed "$logs/$1.passed")
@@ -264,7 +253,7 @@ hunt_part() {
         *) hunt_build release all ci_programs ;;
     esac || return
     case $1 in
-        integration) prebuild build_hunt_releases "$2" && prebuild tests/kubernetes/build kube-apiserver kubectl ;;
+        integration) prebuild tests/released/build && prebuild tests/kubernetes/build kube-apiserver kubectl ;;
         deployment) prebuild tests/kubernetes/build helm kube{-apiserver,adm,ctl} && prebuild tests/compose/build ;;
     esac || return
     case $1 in

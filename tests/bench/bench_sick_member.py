@@ -13,7 +13,7 @@ import pytest
 
 from harness import netns, resources, support
 from partial import faults
-from partial.clients import Clients, Subscriber, released_libraries
+from partial.clients import Clients, Subscriber
 from partial.members import EtcdMembers, Members
 
 WINDOW_S, GRACE_S = 20, 5
@@ -31,9 +31,8 @@ ROWS = {
 }
 FAILED_PUTS = "clientv3: %% of puts that fail after %d s" % GRACE_S
 LIMITS = {FAILED_PUTS: 1, "s until progress stops": 5, "clientv3: s of stale watch": 10, "clientv3: workers lost": 0}
-for _name, _seconds in (("libraries", 10), ("released libraries", 15)):
-    LIMITS |= {_name + ": s without writes": _seconds, _name + ": s of stale cache": _seconds - 5,
-               _name + ": s of stale watch": _seconds, _name + ": workers lost": 0}
+LIMITS |= {"libraries: s without writes": 10, "libraries: s of stale cache": 5, "libraries: s of stale watch": 10,
+           "libraries: workers lost": 0}
 # A partitioned member cannot know that the others serve, so it does not end clientv3's keepalives early.
 OWN_GOALS = {(row, measure): ("<=", limit) for row in ROWS for measure, limit in LIMITS.items()
              if row != PARTITIONED or measure != "clientv3: workers lost"}
@@ -57,7 +56,6 @@ class Trial:
         self.groups = {"clientv3": [self.clients.add_streams(self.victim)]}
         if self.is_quoral:
             self.groups["libraries"] = self.clients.add_libraries(self.victim)
-            self.groups["released libraries"] = self.clients.add_libraries(self.victim, **released_libraries())
             self.subscriber = Subscriber(self.members, [self.victim], "/quiet/")
         self.clients.wait_until_current(self.healthy)
         self.registrations = self.members.registrations(self.healthy)
@@ -122,7 +120,6 @@ def private_network():
 
 def measure(bench, rows):
     go = go_program()
-    released_libraries()  # builds them while nothing runs
     network = private_network()
     trials = [Trial(bench, network, row) for row in rows]
     for trial in trials:

@@ -306,7 +306,7 @@ def uninstall(store, _):
 # ---- procedures with a cluster of their own ----
 
 def earlier_release():
-    """Its stored values lack the later ones, and its image lacks --check-config."""
+    """An upgrade reuses the values that its chart has stored, and its image serves for a rollback."""
     shell = Namespace("earlier")
     secret, chart, _ = guide("Install")
     shell.run(secret + "\n" + chart.replace("packaging/helm/quoral", os.environ["EARLIER_CHART"]).replace(

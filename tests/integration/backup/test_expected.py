@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from backup import continuous_guide as guide
-from harness import manual, released, resources, stores, support
+from harness import manual, resources, stores, support
 from harness.cluster import BRISK
 from harness.program import Program
 from harness.secret_cluster import CredentialCalls
@@ -177,36 +177,6 @@ def test_a_restore_keeps_the_newer_of_the_snapshots_and_the_members_state(new_wo
     assert WARNING in world.restore(before).text()
     world.ctl("backup", "retire")
     assert "continuous" not in world.restore(scheduled).text()
-
-
-@pytest.mark.hunt
-def test_a_rollback_and_an_old_follower(new_world, build, directory):
-    def hashes():
-        return {(each["HashKV"]["header"]["revision"], each["HashKV"]["hash"])
-                for each in json.loads(world.ctl("endpoint", "hashkv", "-wjson"))}
-
-    old = released.version("0.20.0")
-    world = new_world(size=3, is_hasty=True)
-    world.members[2].binary = old.server
-    world.start().ctl("put", "k", "v")
-    wait_until("all have the key", lambda: len(hashes()) == 1)
-    before = hashes()
-    follower = world.follow(old)
-    world.wait_for("saved_backup_epoch", 1, 1, 0)
-    world.wait_for("copy_check", "unverified", "unverified", "")
-    follower.process.kill()
-    assert "m2 runs 0.20.0" in world.ctl("backup", "retire", code=1)
-    snapshot = directory + "/a.db"
-    stores.run(build.ctl, "--credentials=" + world.cluster.credentials("root"), "--endpoints=" + world.members[0].url,
-               "snapshot", "save", snapshot)
-    stores.quorald_from(old, snapshot, directory, "old")
-    stores.etcd_from(snapshot, directory)
-    world.roll(world.members, old)
-    assert hashes() == before
-    world.roll(world.members, build)
-    world.wait_for("saved_backup_epoch", 1, 1, 1)
-    assert "The last copy" in world.text()
-    assert world.ctl("backup", "retire") == RETIRED and hashes() == before
 
 
 @pytest.mark.hunt

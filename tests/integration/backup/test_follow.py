@@ -303,7 +303,7 @@ def test_a_key_whose_lease_has_ended_does_not_become_permanent(world):
     support.wait_until("the keys expire", lambda: copy.range("/lock/", prefix=True).count == 0)
 
 
-@pytest.mark.parametrize("name", [released.NEWEST, pytest.param("0.19.4", marks=pytest.mark.hunt)])
+@pytest.mark.parametrize("name", released.LIVE)
 def test_snapshots_are_exchanged_with_etcd_and_a_release(client, ctl, directory, name):
     old = released.version(name)
     client.put("k", "v")

@@ -222,20 +222,16 @@ def test_the_deletions_may_fill_more_than_a_log_segment(new_cluster):
     check_only_locks_have_ended(cluster, member.start())
 
 
-@pytest.fixture(scope="session")
-def before_recover():
-    return released.version("0.19.4")
-
-
 @pytest.mark.hunt
-def test_an_older_version_continues_after_the_recovery(before_recover, new_cluster):
-    hold = "--max-feature-level=%d" % before_recover.level
+def test_an_older_version_continues_after_the_recovery(new_cluster):
+    old = released.version(released.NEWEST)
+    hold = "--max-feature-level=%d" % old.level
     cluster = new_cluster(hold, secret=True, join=True, timing=BRISK)
     survivor = take_locks(cluster)
     membership.kill(cluster, *cluster.members)
     for member in cluster.members:
         run(member, "recover" if member is survivor else "reset")
-        member.binary = before_recover.server
+        member.binary = old.server
     cluster.start()
     for member in cluster.members:
         check_only_locks_have_ended(cluster, member)

@@ -99,7 +99,7 @@ def test_a_restore_by_the_previous_release_is_completed(new_cluster, build, dire
     first, *others = cluster.members
     backup = save(Ctl(build.ctl, first), directory)
     membership.kill(cluster, *cluster.members)
-    subprocess.run([released.version("0.16.1", "quorald").server, *first.command()[1:], "restore", backup],
+    subprocess.run([released.version(released.NEWEST).server, *first.command()[1:], "restore", backup],
                    env=first.environment(), check=True)
     for member in others:
         run(member, "reset")

@@ -71,15 +71,16 @@ def test_etcd_gets_revisions_events_hashes_and_leases(build, member, directory, 
 
 def test_snapshot_includes_data_in_the_oldest_format(build, new_member, directory, seed, scale):
     """What the first released version wrote is stored in different rows, and stays there after an upgrade."""
-    server = new_member(binary=released.version(released.OLDEST).server, start=False)
+    sample = released.sample(released.OLDEST, directory)
+    server = new_member(data_dir=sample.data_dir)
+    server.wait_for_log("feature level has risen")
     history = History(server, seed)
-    for server.binary in (server.binary, build.server):
-        server.stop()
-        history.connect(server.start())
-        for i in range(150):  # most of the old version's keys are never written again
-            history.put_named(b"%s/%d" % (history.random.choice((b"a", b"z")),
-                                          history.random.randrange(500) if i % 10 else 0))
-        history.fill(scale(240, hunt=1500), 2)
+    history.compacted = sample.compacted
+    for i in range(150):  # these sort before and after the old keys, most of which are never written again
+        history.put_named(b"%s/%d" % (history.random.choice((b"a", b"z")),
+                                      history.random.randrange(500) if i % 10 else 0))
+    assert_etcd_gets_the_history(build, server, history.fill(0, 0), support.scratch("uncompacted"))
+    history.fill(scale(240, hunt=1500), 2)
     assert_etcd_gets_the_history(build, server, history, directory)
 
 

@@ -12,7 +12,7 @@ import termios
 
 import pytest
 
-from harness import released, resources, support
+from harness import resources, support
 from harness.client import Ctl
 from harness.program import Program
 from harness.support import wait_until
@@ -106,14 +106,6 @@ def test_bad_flags_are_refused(build, directory, flags, code, error):
 def test_etcd_has_no_top(build, new_member, etcd):
     done = Ctl(build.ctl, new_member(binary=etcd)).run("top")
     assert done.returncode == 1 and "top needs a Quoral server" in done.stderr
-
-
-def test_an_older_member_has_no_top_and_is_skipped(build, new_member):
-    old, new = new_member(binary=released.version(released.OLDEST).server), new_member()
-    done = Ctl(build.ctl, old).run("top")
-    assert done.returncode == 1 and "this member is too old" in done.stderr
-    for members in ((old, new), (old, old, new), (new, old)):
-        assert "1 of 1 member" in Ctl(build.ctl, *members)("top", "--dial-timeout=%ds" % support.PATIENCE_S)
 
 
 def test_the_terminal_is_fitted_and_restored(member, client, ctl):

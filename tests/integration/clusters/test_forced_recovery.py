@@ -1,16 +1,18 @@
 """The old majority never undoes a forced recovery, and a drill never stops production. The simulator has more cases."""
 
 import random
+import shutil
 import signal
 
 import pytest
 
 from clusters.application import Application, native_endpoints
-from clusters.test_conflicts_mixed import IN_CONFLICT, copy_of
 from harness import membership, netns, released, support
 from harness.client import rpc
 from harness.machines import CONFLICT_TIMEOUTS, FORCE, MachineCluster
 from harness.program import Program, python_program
+
+IN_CONFLICT = "this member is in conflict"
 
 
 @pytest.fixture(autouse=True)
@@ -24,6 +26,15 @@ def found(cluster):
     support.wait_until("the cluster has a history ID", lambda: any(
         membership.log_has(machine, "starting the cluster's history") for machine in cluster.machines))
     return cluster.check()
+
+
+def copy_of(cluster, original, *flags):
+    """A machine with the stopped original's name and disk, at another address."""
+    copy = cluster.add(original.label)
+    cluster.machines.remove(copy)
+    copy.extra = list(flags)
+    shutil.copytree(original.data_dir, copy.data_dir)
+    return copy
 
 
 def heal(*machines):
@@ -84,7 +95,7 @@ def test_old_machines_that_boot_before_their_uplink_yield(site, voters):
 
 @pytest.mark.parametrize("majority_version, survivor_version", [(None, None), *(
     pytest.param(*versions, marks=pytest.mark.hunt)
-    for versions in [("0.20.0", None), (None, "0.20.0"), ("0.19.4", None), (None, "0.19.4")])])
+    for name in released.LIVE for versions in [(name, None), (None, name)])])
 def test_healthy_majority_keeps_writes_from_before_a_mistaken_recovery(site, majority_version, survivor_version):
     cluster = MachineCluster(site, "a", 3, site.new_secret())
     *majority, survivor = cluster.machines
@@ -93,8 +104,6 @@ def test_healthy_majority_keeps_writes_from_before_a_mistaken_recovery(site, maj
     found(cluster)
     survivor.shut_down()
     netns.cut([survivor.node], [machine.node for machine in majority])
-    if majority_version:  # 0.20.0 overlooks a write within 100 ms of the previous one
-        cluster.write_for(1, [])
     revision = majority[0].insist("KV/Put", rpc.PutRequest(key=b"/order")).header.revision
     majority[0].insist("KV/Compact", rpc.CompactionRequest(revision=revision, physical=True))
     force(cluster, survivor)
@@ -112,13 +121,10 @@ def test_healthy_majority_keeps_writes_from_before_a_mistaken_recovery(site, maj
         machine.binary = site.build.server
     cluster.start()
     check()
-    if survivor_version == "0.19.4":
-        survivor.wait_for_log(IN_CONFLICT)
-    else:
-        survivor.wait_for_report_of(*majority)
-        cluster.check_data([survivor])
-        health = majority[0].ctl("endpoint", "health", "--all-voters", "--command-timeout=%ds" % support.PATIENCE_S)
-        assert health.returncode == 1 and "lists different voters" in health.stdout
+    survivor.wait_for_report_of(*majority)
+    cluster.check_data([survivor])
+    health = majority[0].ctl("endpoint", "health", "--all-voters", "--command-timeout=%ds" % support.PATIENCE_S)
+    assert health.returncode == 1 and "lists different voters" in health.stdout
 
 
 @pytest.mark.hunt
@@ -178,11 +184,11 @@ def test_old_machine_keeps_a_write_at_the_end_of_its_log(site):
 @pytest.mark.hunt
 @pytest.mark.parametrize("earlier", ["old machines", "recovery"])
 def test_recovery_outlasts_the_previous_version(site, earlier):
-    """Either the old machines run 0.19.4, or the survivor did while clients wrote to it."""
+    """Either the old machines run the last release, or the survivor did while clients wrote to it."""
     cluster = MachineCluster(site, "a", 3, site.new_secret())
     *old, survivor = cluster.machines
     for machine in old if earlier == "old machines" else [survivor]:
-        machine.binary = released.version("0.19.4").server
+        machine.binary = released.version(released.NEWEST).server
     recover(found(cluster), survivor, old)
     survivor.shut_down()
     survivor.binary = site.build.server

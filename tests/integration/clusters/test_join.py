@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from harness import membership, released, support
+from harness import membership, support
 from harness.client import Ctl
 from harness.cluster import BRISK
 from security.curve_keys import Keys
@@ -222,14 +222,11 @@ def test_a_member_comes_back_at_a_new_address(new_cluster, size, index):
     membership.synchronize(cluster)
 
 
-@pytest.mark.parametrize("version", ["current", pytest.param("0.9.0", marks=pytest.mark.hunt)])
-def test_a_cluster_adopts_join_in_a_rolling_restart(new_cluster, build, version):
-    cluster = new_cluster(timing=BRISK, binary=None if version == "current" else released.version(version).server)
-    cluster.binary = build.server
+def test_a_cluster_adopts_join_in_a_rolling_restart(new_cluster):
+    cluster = new_cluster(timing=BRISK)
     ids = [cluster.id_of(member) for member in cluster.members]
     cluster.wait("the level has risen", lambda: all(m.metric(LEVEL) >= 6 for m in cluster.members))
     for member in cluster.members:
-        member.binary = build.server
         restart(member, *cluster.join_flags())
         assert membership.log_has(member, "--initial-cluster has no effect with --join")
         membership.synchronize(cluster)

@@ -158,5 +158,5 @@ def test_a_snapshot_of_a_managed_cluster_suits_etcd_and_earlier_versions(build, 
     backup = stores.save(replica, os.path.join(directory, "backup.db"))
     assert Client(stores.etcd_from(backup, directory)).get("k") == b"saved"
 
-    old = released.version("0.9.0")
+    old = released.version(released.OLDEST_LIVE)
     assert Client(stores.quorald_from(old, backup, directory, "restored")).get("k") == b"saved"

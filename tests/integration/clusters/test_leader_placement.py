@@ -8,7 +8,7 @@ import urllib.request
 import grpc
 import pytest
 
-from harness import membership, netns, released, support
+from harness import membership, netns, support
 from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.fault_world import pause
@@ -164,18 +164,3 @@ def test_a_slow_member_recovers_in_an_idle_cluster(slow_cluster):
     cluster.wait("the mark is removed", lambda: slow.metric(SLOW) == 0, seconds=2 * MARK_S + support.PATIENCE_S,
                  interval=0.2)
     cluster.wait("the member is ready", lambda: probe(slow, "/readyz") == "ok\n")
-
-
-@pytest.mark.hunt
-def test_a_member_of_an_older_version_has_priority_one_and_accepts_a_transfer(new_cluster):
-    cluster = cluster_with(new_cluster, 0, 0)
-    first, second, old = cluster.members
-    old.binary = released.version("0.9.0").server
-    cluster.start().agree_on(old)
-    old.terminate()
-    cluster.leader()
-    before = first.metric(TRANSFERS) + second.metric(TRANSFERS)
-    old.start()
-    cluster.wait("the old member campaigns on request", lambda: old.log_entries("for a leadership transfer"))
-    cluster.agree_on(old)
-    assert first.metric(TRANSFERS) + second.metric(TRANSFERS) > before

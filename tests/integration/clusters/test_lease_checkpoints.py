@@ -109,7 +109,7 @@ def test_the_checkpoints_of_an_older_member_are_restored_only_on_request(build, 
 
 @pytest.mark.hunt
 def test_default_checkpoints_stay_out_of_etcd_and_survive_a_rollback(new_cluster, new_member, directory):
-    old = released.version("0.21.0")
+    old = released.version(released.NEWEST)
     disabled = new_member(GATE_OFF)
     Client(disabled).grant(TTL_S)
     cluster = new_cluster("--max-feature-level=%d" % old.level, join=True)

@@ -1,7 +1,6 @@
 """A rolled-back disk makes a cluster lose committed writes, and the only member that has them returns."""
 
 import os
-import pathlib
 import shutil
 import signal
 import subprocess
@@ -11,8 +10,7 @@ import urllib.request
 import grpc
 import pytest
 
-from clusters.repair import paths
-from harness import released, support
+from harness import support
 from harness.client import rpc
 from harness.cluster import BRISK
 from harness.support import wait_until
@@ -144,22 +142,3 @@ def test_conflict_is_found_although_the_logs_do_not_overlap(new_cluster, lost, n
     else:
         witness.start(wait=False)
     expect_conflict(cluster, witness, majority)
-
-
-@hunt
-def test_conflict_is_found_under_a_leader_that_sends_no_marks(build, new_cluster):
-    cluster = new_cluster(binary=released.version("0.12.0").server, timing=BRISK)
-    witness, majority = lose_history(cluster)
-    witness.binary = build.server
-    expect_conflict(cluster, witness.start(wait=False), majority)
-
-
-@hunt
-def test_old_store_is_kept_if_only_the_snapshot_shows_the_loss(build, new_cluster):
-    cluster = new_cluster(SHORT_LOG, binary=released.version("0.12.0").server, timing=BRISK)
-    witness, _ = lose_history(cluster, lost=3, new=100)
-    witness.binary = build.server
-    witness.start(wait=False).wait_for_log("snapshot lacks writes that this member has applied")
-    expect_one_cluster(cluster, b"bob")
-    records = wait_until("the old store is set aside", lambda: paths(witness, "store/*.kept/records-*"))
-    assert any(LOST in pathlib.Path(path).read_bytes() for path in records)

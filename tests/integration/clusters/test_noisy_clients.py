@@ -8,9 +8,8 @@ import os
 
 import pytest
 
-from harness import protocols, released, resources
-from harness.client import Client, prefix_end, rpc
-from harness.contents import refusal
+from harness import protocols, resources
+from harness.client import prefix_end, rpc
 
 VALUE = os.urandom(1 << 20)
 LISTED_KEYS = 10
@@ -87,27 +86,3 @@ def test_lists_in_writing_transactions(members, entry, protocol):
     client = connect(protocol, members, entry, "app")
     response = client.parse(client.call("KV/Txn", PUT_AND_LIST), rpc.TxnResponse)
     assert [kv.value for kv in response.responses[1].response_range.kvs] == [VALUE] * LISTED_KEYS
-
-
-@pytest.mark.hunt
-@pytest.mark.parametrize("old_role", ["leader", "follower"])
-def test_floods_in_a_mixed_cluster(new_cluster, old_role):
-    """A 0.8.0 member refuses writes above 64 MiB. The upgraded one retries them, and each is applied once."""
-    members = new_cluster(size=2, start=False, timing=CALM)
-    new, old = members.members
-    old.binary = released.version("0.8.0", "quorald").server
-    members.start().lead(old if old_role == "leader" else new)
-    term = members.status(members.leader()).raftTerm
-    client = connect("gRPC", members, old, "app")
-    with concurrent.futures.ThreadPoolExecutor(100) as threads:
-        for _ in range(300):  # the old member may refuse its own client
-            threads.submit(client.call, "KV/Put", rpc.PutRequest(key=b"app/old", value=VALUE))
-        failure = refusal(flood_beside_modest_client, members, new, "gRPC", "KV/Put", PUT, 100)
-    applied = sum(kv.version for kv in Client(members.leader()).range(PUT.key).kvs)
-    if failure:
-        # A stall of five seconds breaks the peer connection or causes an election, and either fails pending writes.
-        had_election = members.status(members.leader()).raftTerm > term
-        assert had_election or any(member.log_entries("peer became inactive") for member in members.members), failure
-        assert failure[0] == "UNAVAILABLE" and applied <= 100
-    else:
-        assert applied == 100

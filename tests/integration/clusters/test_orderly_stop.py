@@ -41,7 +41,7 @@ def wait_for_puts(writers):
                            interval=0.1)
 
 
-def restart(members, writers, count, pause_s=0):
+def restart(members, writers, count):
     """Restarts the leader and each member alternately. Returns the errors of each writer that had any."""
     wait_for_puts(writers)
     since = time.monotonic()
@@ -50,7 +50,6 @@ def restart(members, writers, count, pause_s=0):
         stop(member)
         member.start(wait=False)
         members.wait_ready()
-        time.sleep(pause_s)
         wait_for_puts(writers)
     errors = {}
     for writer in writers:
@@ -83,10 +82,10 @@ def test_other_clients_survive_restarts(clients, endpoint_count, tmp_path):
     """Prints the errors of the clients for which nothing is promised."""
     members = clients.members
     endpoints = members.all[:endpoint_count]
-    old = released.version("0.20.0", "quoral")
+    old = released.version(released.OLDEST_LIVE, "quoral")
     plain, hosts = program.python_program("plain_writer"), ",".join(member.host for member in endpoints)
     writers = [*add_libraries(clients, "", endpoints), clients.add_requests(50, endpoints),
-               *add_libraries(clients, "-0.20.0", endpoints, LD_LIBRARY_PATH=os.path.dirname(old.library),
+               *add_libraries(clients, "-" + old.name, endpoints, LD_LIBRARY_PATH=os.path.dirname(old.library),
                               PYTHONPATH=os.path.join(old.source, "client", "python", "src")),
                *(Recorded(kind, ["put"], [plain, kind, hosts, members.tls]) for kind in ("grpcio", "http")),
                Recorded("quoralctl", ["put"], [plain, "command", *quoralctl(members, endpoints, "put", "k", "v")])]
@@ -95,8 +94,7 @@ def test_other_clients_survive_restarts(clients, endpoint_count, tmp_path):
     waiter = support.spawn(quoralctl(members, endpoints, "lock", "--ttl=%d" % TTL_S, "job", "true"))
     with open(tmp_path / "watch", "w") as output:
         support.spawn(quoralctl(members, endpoints, "watch", "--rev=1", "job/holder"), stdout=output)
-    # The libraries of 0.20.0 fail over after a refusal only once in three seconds.
-    errors = restart(members, writers, 24, pause_s=3)
+    errors = restart(members, writers, 24)
     assert not errors.keys() & {"C", "Python"}
     assert waiter.poll() is None
     members.insist(members.all[0], "del", "job/holder")

@@ -7,7 +7,7 @@ import grpc
 import pytest
 import zmq
 
-from harness import protocols, released, resources, support
+from harness import protocols, resources, support
 from harness.client import Client, prefix_end, rpc
 from harness.secret_cluster import read_credentials
 from harness.support import wait_until
@@ -169,16 +169,3 @@ def test_handshakes_are_charged_to_their_user(new_cluster, protocol):
         lambda response: "app" in by_name(response.users))
     load = by_name(response.users)["app"].load
     assert load.time_us >= 1000 * load.requests > 0
-
-
-@pytest.mark.hunt  # needs a release that .ci/run does not build
-def test_an_older_member_is_reported_and_still_gets_overviews(new_cluster):
-    members = new_cluster(size=2, start=False)
-    new, old = members.members
-    old.binary = released.version("0.8.0", "quorald").server
-    members.start().leader()
-    wait_until("the old member is reported", lambda: "before 0.9.0" in missing(top(new)).get(old.label, ""))
-    for asked in (new, old):
-        wait_until("the overview is complete",
-                   lambda: not missing(Client(asked).call("Native/Overview", native.OverviewRequest())))
-    assert not old.log_entries("refused a message")

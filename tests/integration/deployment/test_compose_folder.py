@@ -37,11 +37,10 @@ MEMBERS = 3
 class Folder:
     """The deployment folder. As for users, the Compose project is named after it."""
 
-    def __init__(self, compose, directory, programs, release=released.NEWEST):
+    def __init__(self, compose, directory, programs):
         self.name = docker_engine.new_project()
         self.compose = compose
         self.path = os.path.join(directory, self.name)
-        self.release = release
         self.old, self.new = self.name + ":old", self.name + ":new"  # the images
         docker_engine.image_of_programs(self.new, programs)
         self.ports = support.free_ports(3 * MEMBERS)
@@ -65,7 +64,7 @@ class Folder:
 
     def make_old_image(self):
         try:
-            version = released.version(self.release)
+            version = released.version(released.NEWEST)
             run(version.source + "/docker/image", self.old, version.programs, timeout=docker_engine.BUILD_S)
         except pytest.skip.Exception:
             docker_engine.extend_image(self.old, self.new, "LABEL quoral.test=old\n")
@@ -75,7 +74,7 @@ class Folder:
         self.write_environment(QUORAL_IMAGE=self.old)
         current = {name: self.read(name) for name in os.listdir(self.path) if name.endswith(".yaml")}
         with contextlib.suppress(pytest.skip.Exception):
-            for file in pathlib.Path(released.version(self.release).source, "docker").glob("*.yaml"):
+            for file in pathlib.Path(released.version(released.NEWEST).source, "docker").glob("*.yaml"):
                 if file.name in current:
                     shutil.copy(file, self.path)
         self.say("up", "-d", "--no-build")

@@ -16,7 +16,7 @@ from deployment.test_compose_folder import HEALTHY_S, PAGE
 from deployment.test_compose_guide import (CHECK, REPLACE_SECRET, RESTORE_SECRET, SAVE_SECRET, check_health,
                                            check_output, check_second_file, commands, write_second_file)
 from deployment.test_readme import steps
-from harness import released, support
+from harness import support
 
 pytestmark = pytest.mark.xdist_group("docker")
 
@@ -244,42 +244,6 @@ def test_project_is_upgraded_moved_and_uninstalled(project):
         project.type(command)
     project.check_programs()
     assert (project.processes(UNRELATED), project.files()) == (others, files)
-
-
-@pytest.mark.hunt
-@pytest.mark.long
-def test_project_of_0_20_0_is_left_unchanged_until_it_is_updated(build, compose, directory):
-    version = released.version("0.20.0")
-    project = OwnProject(build, compose, directory)
-    old = project.name + ":old"
-    run(version.source + "/docker/image", old, version.programs, timeout=docker_engine.BUILD_S)
-    docker("tag", project.name, project.name + ":newer")
-    shutil.copy(version.source + "/docker/example/compose.yaml", directory)
-    os.remove(directory + "/.env")
-    project.add_second_file()
-    project.edit("image: quoral", "image: " + old)
-    project.edit("build: .", "image: quoral-example")
-    project.follow("Add a secured cluster to your project")
-    until("the first member is healthy", lambda: project.health("quoral1") == "healthy")
-    project.follow("Take a backup")
-    before, files = project.processes(MEMBERS + PROGRAMS), project.files()
-    for command in "upgrade %s:newer" % project.name, "restore now.db", "backups":
-        assert "Update an older Compose project" in project.type("! ./quoral-compose " + command)
-    assert project.processes(MEMBERS + PROGRAMS) == before
-    assert "QUORAL_IMAGE" not in pathlib.Path(directory, ".env").read_text("utf-8")
-
-    # These are the edits that the changelog lists for 0.21.0.
-    project.edit("image: " + old, "image: ${QUORAL_IMAGE:-%s}" % old)
-    project.edit("    QUORAL_JOIN", "    QUORAL_BACKUP_DIR: /var/lib/quoral-backups\n    QUORAL_JOIN")
-    project.edit("quoral-secret]", "quoral-secret, quoral-backups:/var/lib/quoral-backups]")
-    project.edit("secret: {}", "secret: {}, quoral-backups: {}")
-    project.follow("Upgrade the members")
-    assert project.images() == {project.name + ":newer"}
-    assert ctl(project.container("quoral2"), "get", "/config/a") == "/config/a\n1\n"
-    until("a member has made a scheduled backup", lambda: ".db\n" in project.type("./quoral-compose backups"))
-    project.type("./quoral-compose restore " + re.search(r"\S+\.db(?=\n)", project.type("./quoral-compose backups"))[0])
-    project.check_programs()
-    assert project.files() == files
 
 
 @pytest.mark.long

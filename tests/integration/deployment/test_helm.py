@@ -69,16 +69,6 @@ def apiserver_programs():
     return built("kube-apiserver", "kubectl")
 
 
-@pytest.fixture(scope="session")
-def before_join():
-    """The last release whose manifest does not use --join."""
-    return released.version("0.9.0")
-
-
-def manifest_of(version):
-    return os.path.join(version.source, "packaging", "kubernetes", "quoral.yaml")
-
-
 @pytest.mark.parametrize("values", [[IMAGE], EVERY_VALUE, CONVENTIONAL], ids=["defaults", "own", "conventional"])
 def test_chart_passes_lint(helm, values):
     helm("lint", "--strict", CHART, *values)
@@ -224,29 +214,7 @@ def test_expired_replica_returns_with_its_retained_claim(network, build):
     assert pods.client(3)("get", "greeting", "--print-value-only") == "hello\n"
 
 
-def has_adopted_join(pods):
-    try:
-        return "target 3" in pods.client(0)("member", "voters")
-    except RuntimeError:
-        return False
-
-
-def test_pods_of_the_earlier_manifest_adopt_join(before_join, network, build):
-    """A rolling update keeps the volumes, and the certificate that the earlier manual created."""
-    pods = StatefulSet(build, network, "root", ",".join(["quoral"] + ["quoral-%d.quoral" % i for i in range(5)]))
-    pods.server = before_join.server
-    pods.apply(pathlib.Path(manifest_of(before_join)).read_text("utf-8"))
-    pods.client(0)("put", "greeting", "hello")
-    pods.server = build.server
-    pods.apply(plain_manifest())
-    wait_until("the cluster has adopted --join", lambda: has_adopted_join(pods), interval=POLL_S)
-    pods.recreate(1, keeps_claim=False)
-    pods.apply(plain_manifest(5))
-    assert pods.client(4)("get", "greeting", "--print-value-only") == "hello\n"
-    wait_until("the founders vote", lambda: pods.voters() == ["quoral-0", "quoral-1", "quoral-2"], interval=POLL_S)
-
-
-def test_apiserver_accepts_the_chart_and_the_manifest(helm, apiserver_programs, before_join, network, build):
+def test_apiserver_accepts_the_chart_and_the_manifest(helm, apiserver_programs, network, build, tmp_path):
     kube = on_members(apiserver_programs, started(build, network, "kube-apiserver").directory)
     kube.start()
 
@@ -255,7 +223,8 @@ def test_apiserver_accepts_the_chart_and_the_manifest(helm, apiserver_programs, 
     assert set(re.findall(r"=/certificates/(\S+)", plain_manifest())) <= set(files)
 
     # The API server refuses changes to most fields of a StatefulSet.
-    kube("apply", "-f", manifest_of(before_join))
+    released.unpack("0.9.0", tmp_path, "packaging/kubernetes")  # the last manifest without --join
+    kube("apply", "-f", str(tmp_path / "packaging/kubernetes/quoral.yaml"))
     kube("apply", "-f", MANIFEST)
     assert "INITIAL_CLUSTER" not in kube("get", "configmap", "quoral", "-o", "jsonpath={.data}")
     kube("delete", "-f", MANIFEST)

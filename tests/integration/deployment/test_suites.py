@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from harness import released, support
+from harness import support
 
 # Replaces the work of each part. A file fail-PART or interrupt-PART decides its outcome.
 FAKE_PARTS = """
@@ -82,17 +82,6 @@ def test_hunt_resumes_its_round_with_the_same_seed(tmp_path):
     assert len(seeds) == 1
     assert "the cause" in (tmp_path / "build/logs/hunt/failures.log").read_text()
     assert hunt(outcome="fail-a") == (1, "abc")  # a new round
-
-
-def test_hunt_runs_every_feature_level_and_sooner_or_later_every_release(monkeypatch):
-    monkeypatch.delenv("QUORAL_RELEASES", raising=False)
-    rounds = [set(released.in_hunt(seed)) for seed in range(1000)]
-    always = set.intersection(*rounds)
-    assert {released.LEVELS[name] for name in always} == set(released.LEVELS.values())
-    assert always >= {"0.11.0", *released.WITH_PROGRAMS} and {len(names - always) for names in rounds} == {2}
-    assert set.union(*rounds) == set(released.NAMES)
-    monkeypatch.setenv("QUORAL_RELEASES", "all")
-    assert released.in_hunt(1) == released.NAMES
 
 
 def test_pytest_resumes_with_the_tests_that_have_not_passed(tmp_path):

@@ -1,7 +1,8 @@
 """The released versions (tests/released): their programs, and stored samples of their data.
 
-Samples need no git history and no compiler, and exist for every version. Programs are built from the git history on
-first use; without it, the test is skipped. Nothing is built at import, so tests are parametrized by name:
+Samples need no git history and no compiler, and exist for every version. The programs of the versions in LIVE are built
+from the git history on first use; without it, the test is skipped. Nothing is built at import, so tests are
+parametrized by name:
 
     @pytest.mark.parametrize("name", released.SAMPLES)   with released.sample(name, directory)
     @pytest.mark.parametrize("name", released.LIVE)      with released.version(name)
@@ -11,9 +12,7 @@ import functools
 import json
 import lzma
 import os
-import random
 import subprocess
-import sys
 
 import pytest
 
@@ -32,29 +31,9 @@ SAMPLES = {name: (name, level) for name, level in LEVELS.items()}
 SAMPLES["0.8.0-checkpoints"] = ("0.8.0", contents.LEVEL_CHECKPOINTS)
 SAMPLES["0.10.0-join"] = ("0.10.0", contents.LEVEL_JOIN)
 OLDEST, NEWEST = NAMES[0], NAMES[-1]
-# The versions whose examples, manual and client tests run with this version's libraries.
-WITH_PROGRAMS = ["0.16.1", "0.19.4", "0.20.0", "0.21.0", "0.22.0", "0.23.0", "0.24.0"]
-
-
-def in_hunt(seed):
-    """Returns the versions of LIVE and MIXED that the hunt runs with this seed, oldest first."""
-    wanted = os.environ.get("QUORAL_RELEASES")
-    if wanted:
-        if wanted != "all":
-            raise pytest.UsageError("QUORAL_RELEASES must be 'all' or unset, not %r" % wanted)
-        return NAMES
-    chosen = {*{level: name for name, level in LEVELS.items()}.values(), *WITH_PROGRAMS}
-    chosen.update(random.Random(seed).sample([name for name in NAMES if name not in chosen], 2))
-    return [name for name in NAMES if name in chosen]
-
-
-def _parameters(*in_ci):
-    return [pytest.param(name, marks=[] if name in in_ci else [pytest.mark.hunt, pytest.mark.if_chosen(name)])
-            for name in NAMES]
-
-
-# CI tests the programs and data of the oldest and the newest version, and mixed clusters with the newest.
-LIVE, MIXED = _parameters(OLDEST, NEWEST), _parameters(NEWEST)
+# Tests run the programs of two versions: the oldest whose members may be mixed with this version's, and the newest.
+OLDEST_LIVE = "0.24.0"
+LIVE = list(dict.fromkeys([OLDEST_LIVE, NEWEST]))
 
 
 def levels_in_ci(names):
@@ -75,19 +54,21 @@ class Version:
         self.ctl = os.path.join(self.programs, "quoralctl")
         self.utl = os.path.join(self.programs, "quoralutl")
         self.library = os.path.join(self.programs, "client", "native", "libquoral.so")
-        self.has_maintenance = self.level >= 2  # quotas, automatic compaction, consistency checks
-        self.has_users = self.level >= contents.LEVEL_USERS
 
 
 @functools.cache
-def version(name, *targets):
-    """Builds one version if necessary. With CMake targets, only those are built: version("0.6.0", "quoral") has the
-    sources and libquoral.so, and is cheap enough for .ci/run."""
+def build(name, *targets):
+    """Builds any version if necessary. With CMake targets, only those are built: "quoral" is libquoral.so."""
     done = subprocess.run([os.path.join(HOME, "build"), name, *targets], capture_output=True, text=True, check=False)
     if done.returncode == support.SKIPPED:
         support.missing(done.stderr.strip())
     assert done.returncode == 0, done.stderr
     return Version(*done.stdout.strip().split("=", 1))
+
+
+def version(name, *targets):
+    """Builds a version for a test."""
+    return build(name, *targets)
 
 
 def unpack(name, directory, *paths):
@@ -143,7 +124,3 @@ def sample(name, directory, state="killed"):
     with lzma.open(sample_archive(name)) as archive:  # a minimal system has no xz program
         subprocess.run(["tar", "-x", "--no-same-owner", "-C", directory], input=archive.read(), check=True)
     return Sample(name, directory, state)
-
-
-if __name__ == "__main__":  # tests/suites.sh builds these versions before the tests start
-    print(*in_hunt(int(sys.argv[1])))

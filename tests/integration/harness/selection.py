@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from harness import released, support
+from harness import support
 
 
 def pytest_addoption(parser):
@@ -41,10 +41,6 @@ def pytest_make_collect_report(collector):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    chosen = released.in_hunt(config.getoption("seed"))
-    left_out = {item for item in items for marker in item.iter_markers("if_chosen") if marker.args[0] not in chosen}
-    config.hook.pytest_deselected(items=list(left_out))
-    items[:] = [item for item in items if item not in left_out]
     for item in items:
         if item.path.parent.name == "deployment":
             item.add_marker("deployment")

@@ -24,8 +24,6 @@ from harness import program, released, resources, support
 from harness.secret_cluster import curve_keys
 
 KEY = "/app/go"
-# The last version whose libraries know nothing about members that are behind.
-RELEASED = "0.19.4"
 
 Record = collections.namedtuple("Record", "began ended revision detail")  # the times are those of time.monotonic
 
@@ -82,9 +80,9 @@ class Subscriber:
         return [record for record in list(self.by_kind[kind]) if record.began >= since]
 
 
-def released_libraries(name=RELEASED):
-    """Returns the environment in which the programs use the libraries of a release."""
-    version = released.version(name, "quoral")
+def released_libraries():
+    """Returns the environment in which the programs use the libraries of the last release."""
+    version = released.version(released.NEWEST, "quoral")
     return {"LD_LIBRARY_PATH": os.path.dirname(version.library),
             "PYTHONPATH": os.path.join(version.source, "client", "python", "src")}
 

@@ -145,7 +145,7 @@ def test_no_write_is_applied_twice_during_an_upgrade(new_clients, order):
     clients = new_clients()
     members = clients.members
     for member in members.all:
-        member.binary = released.version("0.21.0").server
+        member.binary = released.version(released.OLDEST_LIVE).server
     writers = Writers(clients)
     for member in order([writers.healthy, *members.others(writers.healthy)]):
         member.binary = members.binary

@@ -12,7 +12,7 @@
  *   load FLAGS                      sends numbers until the next command: from blocking threads, and from a poll loop
  *
  * A result is printed as "TAG ok FRAME|FRAME" or "TAG failed CODE MAY-HAVE-HAPPENED TEXT". A load prints only its
- * failures, and then "loaded COUNT". With -DRELEASED, it compiles against versions before 0.14.0. */
+ * failures, and then "loaded COUNT". */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -31,7 +31,6 @@ static unsigned load_flags;
 static atomic_size_t last_number;
 static atomic_bool is_loading;
 
-#ifndef RELEASED
 static quoral_head_t head;
 
 static void set_head(void)
@@ -63,7 +62,6 @@ static void print_head(const quoral_result_t *result)
     (head.method ? quoral_pool_http(pool, &head, __VA_ARGS__) : quoral_pool_request(pool, __VA_ARGS__))
 #define quoral_pool_send(pool, ...) \
     (head.method ? quoral_pool_send_http(pool, &head, __VA_ARGS__) : quoral_pool_send(pool, __VA_ARGS__))
-#endif
 
 static void print(size_t tag, quoral_result_t *result)
 {
@@ -75,9 +73,7 @@ static void print(size_t tag, quoral_result_t *result)
                quoral_result_may_have_happened(result), quoral_result_text(result));
     } else {
         printf("%zu ok ", tag);
-#ifndef RELEASED
         print_head(result);
-#endif
     }
     for (size_t i = 0; i < n; i++) {
         const char *data = frames[i].data;
@@ -220,11 +216,9 @@ int main(int argc, char **argv)
         .in_flight = (uint32_t)atol(option(argv, "in_flight=", "0")),
         .heartbeat_timeout_ms = (uint32_t)atol(option(argv, "heartbeat_timeout_ms=", "3600000")),
         .unannounced = option(argv, "unannounced=", NULL) != NULL};
-#ifndef RELEASED
     options.attempts = (size_t)atol(option(argv, "attempts=", "0"));
     options.secure = option(argv, "secure=", NULL) != NULL;
     options.stats = quoral_stats_new();
-#endif
     quoral_client_options_t client_options = {.endpoints = argv[1],
                                               .on_log = option(argv, "log=", NULL) ? print_log : NULL};
     quoral_client_t *client = quoral_client_new(&client_options, NULL);
@@ -242,20 +236,16 @@ int main(int argc, char **argv)
             if (chdir(strtok(NULL, "\n")) != 0) {
                 abort();
             }
-#ifndef RELEASED
         } else if (strcmp(command, "head") == 0) {
             set_head();
         } else if (strcmp(command, "stats") == 0) {
             printf("stats %s\n", stats_text(options.stats, line));
-#endif
         } else {
             request(strcmp(command, "request") == 0);
         }
     }
     quoral_pool_destroy(&pool);
     quoral_client_destroy(&client);
-#ifndef RELEASED
     quoral_stats_destroy(&options.stats);
-#endif
     return client != NULL;
 }

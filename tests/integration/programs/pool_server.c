@@ -12,8 +12,7 @@
  *   trace      returns the header traceparent, or "None"
  *   stats      returns the counters
  *
- * With -DRELEASED, it compiles against versions before 0.14.0, and lacks the last six. The options bind=default and
- * drain=default leave the choice to the library. */
+ * The options bind=default and drain=default leave the choice to the library. */
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -44,7 +43,6 @@ static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
         static char zeros[(64 << 20) + 1];
         job = (quoral_bytes_t){(const void *)zeros, sizeof zeros};
     }
-#ifndef RELEASED
     if (is(job, "fail")) {
         quoral_answer_fail(answer, QUORAL_NOT_FOUND, "no such café");
     } else if (is(job, "raise")) {
@@ -60,7 +58,6 @@ static void handle(void *stats, const quoral_bytes_t *frames, size_t frames_n,
     } else if (is(job, "stats")) {
         job = quoral_str(stats_text(stats, text));
     }
-#endif
     for (size_t i = 0; i < frames_n; i++) {
         quoral_answer_add(answer, i == 0 ? job : frames[i]);
     }
@@ -88,11 +85,9 @@ int main(int argc, char **argv)
                                        .zone = option(argv, "zone=", NULL),
                                        .secret_key = option(argv, "secret_key=", NULL)};
     options.bind = strcmp(options.bind, "default") == 0 ? NULL : options.bind;
-#ifndef RELEASED
     options.concurrency = (size_t)atol(option(argv, "concurrency=", "0"));
     options.secure = option(argv, "secure=", NULL) != NULL;
     service.arg = options.stats = quoral_stats_new();
-#endif
     quoral_client_t *client =
         quoral_client_new(&(quoral_client_options_t){.endpoints = argv[1], .on_log = on_log}, NULL);
     quoral_service_options_t second = {.name = option(argv, "alias=", NULL),
@@ -104,8 +99,6 @@ int main(int argc, char **argv)
     }
     quoral_service_destroy(&alias);
     quoral_client_destroy(&client);
-#ifndef RELEASED
     quoral_stats_destroy(&options.stats);
-#endif
     return has_drained ? 0 : 2;
 }

@@ -82,7 +82,7 @@ def test_jeromq(cluster):
     check_program(cluster, "jeromq", "java", "-cp", ":".join(jars), source)
 
 
-@pytest.mark.parametrize("name", [released.NEWEST, pytest.param("0.15.0", marks=pytest.mark.hunt)])
+@pytest.mark.parametrize("name", released.LIVE)
 def test_released_clients(build, cluster, name):
     version, member = released.version(name, "quoral"), cluster.members[0]
     python = Program(sys.executable, "-c", RELEASED_PYTHON, member.native, **cluster.environment("app"),

@@ -404,16 +404,16 @@ def expect_caches_follow(site, caches):
         cache.expect(revision, b"three")
 
 
-def check_caches(site, kinds, uses_socket):
+def check_caches(site, kinds):
     """Checks watch caches that use ada's key, and caches that use bob's key but log in as ada."""
     for key, user in (("ada", ""), ("bob", "ada")):
         caches = [kind(path, site, key, user) for kind, path in kinds]
         expect_caches_follow(site, caches)
-        if uses_socket and key == "ada":  # until its subscription is active, a cache uses the request connection
+        if key == "ada":  # until its subscription is active, a cache uses the request connection
             support.wait_until("a subscription is active", lambda: site.member.metric("quoral_native_marks_total"))
         before = site.published()
         expect_caches_follow(site, caches)
-        assert site.published() > before or not (uses_socket and key == "ada")
+        assert site.published() > before or key != "ada"
         site.disable()
         expect_caches_follow(site, caches)
         site.enable()
@@ -424,15 +424,12 @@ def check_caches(site, kinds, uses_socket):
 
 def test_watch_caches_work_with_authentication(build, site):
     site.enable()
-    check_caches(site, [(PythonCache, support.ROOT), (LibraryCache, build.library)], uses_socket=True)
+    check_caches(site, [(PythonCache, support.ROOT), (LibraryCache, build.library)])
 
 
 @pytest.mark.hunt
-@pytest.mark.parametrize("name", ["0.5.0", "0.6.0"])
+@pytest.mark.parametrize("name", released.LIVE)
 def test_released_watch_caches_work_with_authentication(site, name):
     version = released.version(name, "quoral")
-    kinds = [(LibraryCache, version.library)]
-    if os.path.isdir(os.path.join(version.source, "client", "python")):
-        kinds.append((PythonCache, version.source))
     site.enable()
-    check_caches(site, kinds, uses_socket=False)
+    check_caches(site, [(PythonCache, version.source), (LibraryCache, version.library)])

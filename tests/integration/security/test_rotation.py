@@ -9,14 +9,13 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from zmq.utils import z85
 
-from harness import released, stores, support
+from harness import stores, support
 from harness.client import rpc
 from harness.cluster import BRISK
 from harness.native_client import Refused
 from harness.program import Program
-from harness.secret_cluster import SecretCluster, read_credentials
+from harness.secret_cluster import SecretCluster
 from harness.support import wait_until
 from security.test_revocation import Holder, native, status
 from services.world import with_stderr
@@ -166,44 +165,6 @@ def test_list_shows_the_usage_on_all_members_and_ports(new_cluster: Any) -> None
     wait_until("the member is missed", lambda: "missing_members" in listed(cluster, "app")[1], interval=0.2)
     output = cluster.ctl("credentials", "list", "app", "--usage")[1]
     assert "does not include member " + lost.label in output and "no use seen, but not all members reported" in output
-
-
-@pytest.mark.hunt
-def test_list_names_a_member_of_an_older_version(new_cluster: Any) -> None:
-    cluster = new_cluster(secret=True, timing=BRISK, start=False)
-    old = cluster.members[2]
-    old.binary = released.version("0.18.0", "quorald").server
-    cluster.start().leader()
-    cluster.create("app", "--read=/app/")
-    cluster.members.remove(old)
-    wait_until("the old member is named", interval=0.2, condition=lambda: listed(cluster, "app")[0].get(
-        "missing_members") == [old.label + ": it runs a version before 0.19.0"])
-    cluster.members[:] = [old]
-    assert "usage is unknown" in cluster.ctl("credentials", "list", "--usage")[1]
-
-
-@pytest.mark.hunt
-def test_both_versions_store_the_same_users_after_restoring_a_newer_backup(new_cluster: Any, directory: str) -> None:
-    """This is the rollback after the level has risen, followed by another attempt to upgrade."""
-    cluster = new_cluster(size=1, secret=True, join=True)
-    member, flags = cluster.members[0], cluster.members[0].extra
-    key = z85.decode(read_credentials(cluster.create("app"))["curve_public_key"])
-    backup, after = pathlib.Path(directory, "backup.db"), pathlib.Path(directory, "after.db")
-
-    def has_creation_time(snapshot: pathlib.Path) -> bool:
-        cluster.administer("snapshot", "save", str(snapshot))
-        return re.search(re.escape(key) + rb"\x18.{5}\x28", snapshot.read_bytes(), re.DOTALL) is not None
-
-    assert has_creation_time(backup)
-    old = released.version("0.18.0", "quorald").server
-    for binary, hold in (member.binary, ["--max-feature-level=11"]), (old, []):
-        cluster.wipe(member)
-        member.binary, member.extra = old, flags
-        subprocess.run([*member.command(), "restore", backup], env=member.environment(), check=True)
-        member.binary, member.extra = binary, flags + hold
-        member.start()
-        cluster.administer("user", "grant-role", "app", "root")
-        assert not has_creation_time(after), binary
 
 
 def test_the_log_names_what_a_denied_request_needs(single: SecretCluster) -> None:

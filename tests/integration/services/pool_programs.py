@@ -43,7 +43,7 @@ class Launcher:
     def compiled(self, name, version):
         path = os.path.join(self.directory, name + version.name)
         if not os.path.exists(path):
-            subprocess.run(["cc", "-DRELEASED", "-I", os.path.join(version.source, "client"), "-o", path,
+            subprocess.run(["cc", "-I", os.path.join(version.source, "client"), "-o", path,
                             os.path.join(support.HERE, "programs", name + ".c"), version.library, "-lzmq", "-pthread",
                             "-Wl,-rpath," + os.path.dirname(version.library)], check=True)
         return path

@@ -11,7 +11,7 @@ import urllib.parse
 import pytest
 import zmq
 
-from harness import released, resources, support
+from harness import resources, support
 from harness.setups import Setup
 from services.test_http_workers import MIB, SERVER, call, fetch, raw, receive, send, start_worker
 from services.world import World, with_stderr
@@ -98,14 +98,6 @@ def test_redirects_and_cookies_lose_the_path_of_the_proxy(world):
     assert returned_header(url, "Location", url.geturl() + "/api/c") == url.geturl() + "/c"
     assert returned_header(url, "Location", "/api?c") == "/?c"
     assert returned_header(url, "Set-Cookie", COOKIE) == "a=1; Path=/a"
-
-
-def test_a_released_worker_serves_an_upstream(world):
-    start_worker(World(released.version("0.22.0"), world.members), mode="proxy")
-    _, url = start_caller(world)
-    redirect = r"self.raw('HTTP/1.0 307\nLocation: http://%s/b\n\n' % self.headers['Host'])"
-    assert ("Location", "/b") in fetch(url, redirect, None, "/a", "GET")[1]
-    assert "Quoral-Host" not in call(url, "self.headers", None, "/")
 
 
 def test_a_worker_can_relay_its_headers(world):

@@ -9,7 +9,6 @@ from services.test_pool_scenarios import FAILED, NO_DEADLINE, OK, REPLY, REQUEST
 from services.world import World
 
 NOT_IDEMPOTENT = 2
-WITHOUT_HEADS = ["c@0.21.0", "python@0.21.0"]
 
 
 @pytest.fixture(scope="module")
@@ -111,7 +110,7 @@ def test_a_worker_that_responds_with_500_is_avoided_but_not_one_with_404(service
     wait_until("the pool stops alternating", is_avoided, interval=0)
 
 
-@scenario(callers=("c",), workers=("c", "python", *WITHOUT_HEADS), only_c_in_ci=True)
+@scenario(callers=("c",), workers=("c", "python"), only_c_in_ci=True)
 def test_a_stale_registration_leads_no_path_to_a_worker_that_would_ignore_it(service):
     worker = service.worker()
     service.register(worker.address(), serves_http=True)
@@ -120,14 +119,6 @@ def test_a_stale_registration_leads_no_path_to_a_worker_that_would_ignore_it(ser
     caller.head("DELETE /a").send("job")
     caller.wait_for("refusals", 1)
     assert not worker.started()
-
-
-@scenario(callers=WITHOUT_HEADS, workers=SOCKET, only_c_in_ci=True)
-def test_a_released_pool_ignores_the_retry_mark(service):
-    worker, caller = service.plain_worker(zmq.ROUTER, serves_http=True), service.caller()
-    caller.send("why", idempotent=True)
-    answer(worker, b"LOST", 14)
-    assert caller.receive() == ["failed 14 1 why"]
 
 
 @scenario(callers=SOCKET)

@@ -21,7 +21,7 @@ from services.world import World
 PYTHON = ("python", "asyncio")
 ALL = ("c", *PYTHON)
 SOCKET = ("socket",)  # the test plays this side
-RELEASED = ["%s@%s" % pair for pair in itertools.product(("c", "python"), ("0.12.0", released.NEWEST))]
+RELEASED = ["%s@%s" % pair for pair in itertools.product(("c", "python"), released.LIVE)]
 
 JOBS = ["job-%d" % i for i in range(20)]
 HANDLER_ERROR = "failed 5 1 no such café"
@@ -38,7 +38,7 @@ def scenario(callers=ALL, workers=ALL, also_in_ci=(), only_c_in_ci=False):
     def marks(pair):
         if set(pair) <= {"c", *SOCKET}:
             return [pytest.mark.asan, pytest.mark.tsan(tcp=True)]
-        is_rare = all("python" in kind for kind in pair) or any(kind.endswith(("asyncio", "@0.12.0")) for kind in pair)
+        is_rare = all("python" in kind for kind in pair) or any(kind.endswith("asyncio") for kind in pair)
         return [pytest.mark.hunt] if (is_rare or only_c_in_ci) and pair not in also_in_ci else []
 
     return pytest.mark.parametrize("service", [pytest.param(pair, id="%s-to-%s" % pair, marks=marks(pair))

@@ -307,15 +307,6 @@ def test_known_callers_are_served_during_an_outage(service):
 
 
 @pytest.mark.hunt
-@scenario(callers=["c@0.14.0", "python@0.14.0"], workers=["c"])  # the last release without secured workers
-def test_released_pool_keeps_using_the_open_workers(service):
-    secured, caller = service.secured_worker(), Service.caller(service, credentials=service.exported(service.client))
-    registered(secured)
-    service.open_worker()
-    assert {caller.request("caller") for _ in range(5)} == {"ok None"}
-
-
-@pytest.mark.hunt
 @scenario(callers=["c"], workers=["c", "python"])
 def test_largest_request_fits(service):
     service.secured_worker()

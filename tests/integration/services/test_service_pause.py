@@ -8,7 +8,7 @@ import pytest
 
 from harness.client import rpc
 from harness.support import wait_until
-from services.pool_programs import Launcher, Service, Worker
+from services.pool_programs import Launcher, Worker
 from services.test_secured_workers import SecuredService
 from services.world import LONG_TTL_S, POLL_S, World
 
@@ -118,10 +118,9 @@ def test_a_draining_instance_is_left_alone(world):
     worker.program.process.kill()
 
 
-@pytest.mark.hunt
 def test_nothing_is_written_for_a_worker_that_cannot_pause(world):
-    worker = Service(Launcher(world), "c", "python@0.21.0").worker()
-    wait_for_state(worker, "ready")
+    worker = Worker(None, world, "/services/plain/a")
+    world.put(worker.key, json.dumps({"address": "tcp://w:1", "state": "ready"}))
     before = world.keys(worker.key)
     for verb in ("pause", "resume"):
         code, output = ask(worker, verb)

@@ -1,17 +1,13 @@
-"""The store compresses large values, which clients, etcd and older members must not notice."""
+"""The store compresses large values, which clients and etcd must not notice."""
 
 import os
 
-import pytest
-
-from harness import released, stores
+from harness import stores
 from harness.client import Client, rpc
-from harness.cluster import CALM
 from harness.contents import LEVEL_COMPRESSION
 
 KEYS = 20
 VALUE_BYTES = 20000
-LEVEL = 'quoral_feature_level{of="cluster"}'
 
 
 def write(client, rounds):
@@ -42,28 +38,3 @@ def test_data_above_the_quota_fits_when_compressed_and_survives_a_crash_and_a_re
         both.events(last - 2 * KEYS, last)
         both.ask("KV/Range", rpc.RangeRequest(sort_target=rpc.RangeRequest.VALUE, sort_order=rpc.RangeRequest.DESCEND,
                                               limit=5, **stores.EVERYTHING))
-
-
-@pytest.mark.hunt
-@pytest.mark.parametrize("name", ["0.11.0"])
-def test_compression_starts_only_after_the_last_member_is_upgraded(build, new_cluster, name):
-    cluster = new_cluster(timing=CALM, binary=released.version(name).server)
-    first, second, last = cluster.members
-
-    def upgrade(member):
-        member.terminate()
-        member.binary = build.server
-        member.start()
-
-    upgrade(first)
-    upgrade(second)
-    cluster.lead(first)
-    cluster.wait("the level has risen", lambda: first.metric(LEVEL) == LEVEL_COMPRESSION - 1)
-    assert write(Client(first), 1) > KEYS * VALUE_BYTES * 0.9
-
-    upgrade(last)
-    cluster.wait("the level has risen", lambda: first.metric(LEVEL) >= LEVEL_COMPRESSION)
-    assert write(Client(first), 1) < KEYS * VALUE_BYTES / 2
-    revision = Client(first).status().header.revision
-    stores.Both(first, last).ranges([revision, revision - KEYS])
-    stores.Both(first, last).hashes([revision])

@@ -15,7 +15,7 @@ from typing import Optional
 import grpc
 import pytest
 
-from harness import disks, released, support
+from harness import disks, support
 from harness.client import Client, Ctl, rpc
 from harness.cluster import Cluster
 from harness.disks import MIB
@@ -331,19 +331,6 @@ def test_all_members_serve_reads_when_another_program_fills_a_shared_disk(new_sc
         scene.cluster.call(member, "KV/Range", rpc.RangeRequest(key=b"first"))
     os.unlink(ballast)
     scene.wait_until_writable(scene.a)
-
-
-@pytest.mark.hunt
-@pytest.mark.parametrize("old", [0, 1, 2])
-def test_one_full_disk_raises_the_alarm_in_a_mixed_cluster(
-        new_cluster: Callable[..., Cluster], directory: str, old: int) -> None:
-    cluster = new_cluster(start=False)
-    cluster.members[old].binary = released.version("0.20.0").server
-    scene = Scene(cluster, directory)
-    fill(scene.a, RESERVE - MIB)
-    scene.wait_for_alarm(scene.b)
-    scene.delete_and_compact(scene.a)
-    assert not scene.a.log_entries("paused replication")
 
 
 def test_a_frozen_member_gives_no_client_old_data(new_cluster, directory: str, quoral) -> None:

@@ -21,7 +21,7 @@ from harness.support import wait_until
 LARGE = (2000, 6000)  # bytes of a value
 DEFAULT_QUOTA = 8 * MIB  # of quorald_hasty
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
-WITHOUT_QUOTAS = [param for param in released.LIVE if released.LEVELS[param.values[0]] < 2]
+WITHOUT_QUOTAS = [name for name, level in released.LEVELS.items() if level < 2]
 
 
 @pytest.fixture
@@ -144,21 +144,17 @@ def test_new_data_directory_has_the_default_quota(new_member, hasty):
 
 
 @pytest.mark.parametrize("name", WITHOUT_QUOTAS)
-def test_data_from_before_quotas_has_a_quota_only_with_the_flag(new_member, hasty, name):
-    server = new_member(binary=released.version(name).server)
+def test_data_from_before_quotas_has_a_quota_only_with_the_flag(new_member, hasty, directory, name):
+    server = new_member(binary=hasty, data_dir=released.sample(name, directory).data_dir)
+    server.wait_for_log("feature level has risen", lambda entry: entry["to"] >= 2)
     client = Client(server)
     for i in range(DEFAULT_QUOTA // MIB + 4):
         client.put("big/%d" % i, os.urandom(MIB))
 
-    def has_level_risen():
-        with open(server.log_path, "rb") as log:  # logged only at the first start of the new version
-            return re.search(rb'feature level has risen","from":[01],"to":([2-9]|\d\d)', log.read())
-
-    for flags, quota, error in [([], -1, None), ([], -1, None), (["--quota-backend-bytes=1000000"], 1000000, NO_SPACE)]:
+    for flags, quota, error in [([], -1, None), (["--quota-backend-bytes=1000000"], 1000000, NO_SPACE)]:
         server.terminate()
-        server.binary, server.extra = hasty, flags
+        server.extra = flags
         client = Client(server.start())
-        wait_until("the feature level supports alarms", has_level_risen)
         assert (put_error(client), client.status().dbSizeQuota) == (error, quota)
 
 

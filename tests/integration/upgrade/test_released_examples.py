@@ -1,6 +1,6 @@
 """The examples and the manual's programs of released versions work with this version's libraries and quoralctl.
 
-Each program does its job once. In the hunt, test_released_suites.py also puts them through failures.
+Each program does its job once.
 """
 
 import os
@@ -19,7 +19,8 @@ ENDPOINT = "tcp://127.0.0.1:2381"
 EXAMPLES, RECIPES = "client/examples/", "client/examples/recipes/"
 SERVICES, SUBSCRIBE, COORDINATION = ("docs/guides/%s.md:" % page for page in ("services", "subscribe", "coordination"))
 TUTORIAL, REFERENCE, EVERYDAY = "docs/tutorial.md:", "docs/reference/", "docs/guides/everyday.md:"
-ZEROMQ = "docs/guides/zeromq_programs.md:"  # since 0.23.0
+ZEROMQ = "docs/guides/zeromq_programs.md:"
+# All other programs must work. This is also the list of intended breaks: add the program, with the changelog's reason.
 NOT_RUN = {
     "docs/internals/testing.md:1",  # a test
     REFERENCE + "libquoral.md:2", REFERENCE + "libquoral.md:3", SUBSCRIBE + "3",  # fragments
@@ -83,13 +84,9 @@ def keys(old, client):
 
 
 def everyday(old, _client):
-    if EVERYDAY + "1" not in old.unused:  # before 0.21.0
-        return
     outputs = ["True\nFalse\n", "b'/app/users/bob' Bob\nb'/app/users/eve' Eve\n", "1\n", "allowed\n",
                "a second attempt gets None\n", "",  # this member denies nothing
                None, "written\n/app/codes/ann\nno more keys\nheld\n"]  # None stands for the pytest file
-    if old.name == "0.21.0":
-        outputs.remove("allowed\n")
     for number, output in enumerate(outputs, 1):
         command = old.command(EVERYDAY + str(number))
         if output is None:
@@ -103,12 +100,6 @@ def subscribers(old, client):
     endpoint = "tcp://127.0.0.1:2382"
     arguments = {"README.md:1": [], TUTORIAL + "1": [],
                  **{EXAMPLES + "follow/follow." + language: ["/config/", endpoint] for language in ("c", "py")}}
-    if SUBSCRIBE + "1" in old.unused:  # up to 0.20.0
-        arguments |= {SUBSCRIBE + "1": [], SUBSCRIBE + "2": [endpoint]}
-    if old.name == "0.16.1":  # its subscribers need the removed subscription K
-        for name in arguments:
-            del old.unused[name]
-        return
     for program in [old.launch(name, *words) for name, words in arguments.items()]:
         wait_until(program.name + " has subscribed",
                    lambda: client.put("/config/db", "10.0.0.5") and "10.0.0.5" in program.read())
@@ -147,11 +138,8 @@ def pools(old, client):
     for reply in replies:
         wait_until(reply, lambda: any(reply in caller.read() for caller in callers))
     address = "tcp://127.0.0.1:5551"
-    if ZEROMQ + "1" in old.unused:
-        old.launch(ZEROMQ + "1", address, under="service run --name resize --proxy " + address)
-        callers.append(old.launch(ZEROMQ + "2", under="service run --upstream resize=tcp://127.0.0.1:5556"))
-    else:
-        old.launch(REFERENCE + "pool_protocol.md:1", address, under="service run --name resize --addr " + address)
+    old.launch(ZEROMQ + "1", address, under="service run --name resize --proxy " + address)
+    callers.append(old.launch(ZEROMQ + "2", under="service run --upstream resize=tcp://127.0.0.1:5556"))
     for worker in workers:
         stop(worker)
     for caller in callers:
@@ -159,9 +147,8 @@ def pools(old, client):
 
 
 def sockets(old, client):
-    sender, receiver = (ZEROMQ + "3", ZEROMQ + "4") if ZEROMQ + "3" in old.unused else (SERVICES + "5", SERVICES + "6")
-    readers = [old.launch(receiver), old.launch(EXAMPLES + "sockets/subscriber.c")]
-    for name, price in ((sender, "^apples 3$"), (EXAMPLES + "sockets/publisher.c", "^pears 4$")):
+    readers = [old.launch(ZEROMQ + "4"), old.launch(EXAMPLES + "sockets/subscriber.c")]
+    for name, price in ((ZEROMQ + "3", "^apples 3$"), (EXAMPLES + "sockets/publisher.c", "^pears 4$")):
         publisher = old.launch(name)
         for reader in readers:
             reader.expect(price)
@@ -226,8 +213,7 @@ CHECKS = [python_reference, keys, subscribers, configuration, applied_configurat
 
 
 @manual.sandboxed
-@pytest.mark.parametrize("name", [*(pytest.param(name, marks=pytest.mark.hunt) for name in released.WITH_PROGRAMS[:-1]),
-                                  released.WITH_PROGRAMS[-1]])
+@pytest.mark.parametrize("name", released.LIVE)
 def test_released_programs_work_with_the_new_libraries(build, name):
     support.need_programs("cc", "pkg-config")
     manual.enter_sandbox()

@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from harness import contents, released, stores
+from harness import contents, released, stores, support
 
 LEVEL_SNAPSHOT_FILES = 3
 
@@ -43,3 +43,14 @@ def test_snapshot_file_is_restored(build, new_member, directory, name):
         del expected["members"]
     client = contents.verify(new_member(data_dir=restored), expected, has_checkpoints=False)
     contents.verify_writable(client, sample.revision)
+
+
+def test_data_directory_from_before_join_adopts_it(new_member, directory):
+    sample = released.sample("0.9.0", directory)
+    member = new_member(data_dir=sample.data_dir, start=False)
+    member.extra += ["--join=default=" + member.peer_url, "--allow-open-join"]
+    member.start()
+    support.wait_until("the cluster uses --join", lambda: member.metric("quoral_voters_target") == 1)
+    member.kill()
+    contents.verify(member.start(), {name: value for name, value in sample.expected.items() if name != "members"})
+    assert not os.path.exists(os.path.join(sample.data_dir, "set-aside"))

@@ -299,8 +299,8 @@ class Operator:
         self.load = Load(self.cluster, self.application.files["old"])
         self.load.start()
         self.application.is_loaded = True
-        self.follower = None if self.old.name == "0.16.1" else Follower(self.cluster)
-        self.everyday = None if self.old.name == "0.16.1" else Everyday(self.cluster, self.old, new)
+        self.follower = Follower(self.cluster)
+        self.everyday = Everyday(self.cluster, self.old, new)
         self.stages = []  # a revision from each rolling restart
 
     def read(self, *words):
@@ -339,8 +339,7 @@ class Operator:
         assert len(hashes) == 3 and len({each["HashKV"]["hash"] for each in hashes}) == 1, hashes
         assert not self.read("alarm", "list")
         self.application.check()
-        if self.everyday:
-            self.everyday.check()
+        self.everyday.check()
         if self.site.build is self.new:
             self.load.wait_for_state(revision)
         self.check()
@@ -362,12 +361,11 @@ class Operator:
                 machine.wait_for_log("installs a snapshot")
             self.check()
         self.site.build = version  # the operator's quoralctl
-        if self.follower:  # it changes its version last, so each version follows the other's members
-            self.stages.append(self.load.history(self.machines[0])[-1][0])
-            self.follower.catch_up_and_stop()
-            self.follower.start()
-        if self.everyday:
-            self.everyday.replace_worker(version)
+        # The follower changes its version last, so each version follows the other's members.
+        self.stages.append(self.load.history(self.machines[0])[-1][0])
+        self.follower.catch_up_and_stop()
+        self.follower.start()
+        self.everyday.replace_worker(version)
         self.check_all()
 
     def use_new_features(self):
@@ -405,8 +403,7 @@ class Operator:
         self.check_all()
 
     def check_subscribers(self):
-        if self.everyday:
-            self.everyday.stop()
+        self.everyday.stop()
         self.load.stop()
         self.application.is_loaded = False
         self.application.check()
@@ -440,7 +437,7 @@ class Operator:
             restored.stop()
 
 
-@pytest.mark.parametrize("release", ["0.16.1", released.NEWEST])
+@pytest.mark.parametrize("release", released.LIVE)
 def test_an_application_notices_no_upgrade_and_no_rollback(network, build, monkeypatch, release):
     for name in support.NATIVE_OFF:
         monkeypatch.delenv(name)
@@ -460,5 +457,4 @@ def test_an_application_notices_no_upgrade_and_no_rollback(network, build, monke
         operator.roll_back_too_late(operator.machines[2], Machine.shut_down)
     operator.check_subscribers()
     operator.run_guide("endpoint hashkv")  # under load, a member may not have its revision yet
-    if operator.follower:
-        operator.check_backup()
+    operator.check_backup()

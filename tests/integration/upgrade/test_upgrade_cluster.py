@@ -20,7 +20,6 @@ from harness import cluster_load, membership, released, support
 from harness.client import Ctl
 from harness.fault_world import World
 from harness.support import PATIENCE_S, wait_until
-from upgrade import maintenance, users
 
 WRITES = 15  # through each member, between two steps
 TIMING = ["--heartbeat-interval=100", "--election-timeout=3000"]
@@ -40,7 +39,7 @@ class Upgrade:
 
     def __init__(self, world, traffic, old, new, flags=()):
         self.world, self.traffic, self.old, self.new = world, traffic, old, new
-        self.flags = [*flags, *users.FLAGS]  # only for upgraded members
+        self.flags = list(flags)  # only for upgraded members
         self.phases = []
         self.begin = time.monotonic()
         self.term = world.term(world.leader())
@@ -105,7 +104,7 @@ def wait_for_level(world):
         wait_until("%s uses the new feature level" % server.label, lambda: len(set(levels(server))) == 1, interval=0.1)
 
 
-@pytest.fixture(params=released.MIXED)
+@pytest.fixture(params=released.LIVE)
 def version(request):
     return released.version(request.param)
 
@@ -179,45 +178,22 @@ def test_upgrade_with_an_old_leader(build, version, new_world):
 def test_upgrade_with_a_new_leader_holds_new_features_back(build, version, new_world):
     """The leader also rolls back, with the data that it wrote as an upgraded member."""
     old, new = version.server, build.server
-    flags = [] if version.has_maintenance else maintenance.FLAGS
-    with new_world() as world:
+    with new_world() as world, verified_load(world, version, build) as upgrade:
         first, second, last = world.servers()
-        world.agreement.exchange(users.WORD)
-        with verified_load(world, version, build, flags) as upgrade:
-            upgrade.switch(first, new)
-            for server, binary in (second, new), (second, old), (first, old), (first, new), (second, new):
-                upgrade.lead(first)
-                upgrade.switch(server, binary)
+        upgrade.switch(first, new)
+        for server, binary in (second, new), (second, old), (first, old), (first, new), (second, new):
             upgrade.lead(first)
-            if not version.has_users:
-                users.check_mixed(Ctl(build.ctl, first), world.of([first, second]))
-            if version.has_maintenance:
-                upgrade.switch(last, new)
-            else:
-                maintenance.check_mixed(upgrade, first)
-
-        # Compaction begins with the last upgrade, so that has to come after the history is verified.
-        if not version.has_maintenance:
-            with world.traffic() as traffic:
-                upgrade = Upgrade(world, traffic, old, new, flags)
-                upgrade.switch(last, new)
-                wait_for_level(world)
-                upgrade.progress()
-            upgrade.check_failed_writes()
-            maintenance.check_all(world, traffic)
+            upgrade.switch(server, binary)
+        upgrade.lead(first)
+        assert levels(first)[1] == version.level
+        upgrade.switch(last, new)
         wait_for_level(world)
-        world.observer.stop()  # its watches are anonymous, so enabling authentication would cancel them
-        users.check_all(list(world.members.values()))
 
 
 @pytest.mark.hunt
-@pytest.mark.parametrize("version, level", [("0.11.0", 8), ("0.12.0", 9)])
-def test_a_held_upgrade_is_rolled_back_and_then_finished(build, version, level, seed, monkeypatch):
-    monkeypatch.setattr(cluster_load, "SILENCE_S", PATIENCE_S)
-    old, hold = released.version(version, "quorald"), "--max-feature-level=%d" % level
-    options = types.SimpleNamespace(server=old.server, rng=random.Random(seed))
-    with World(options, support.scratch("hold", in_memory=True), extra=TIMING) as world, \
-            verified_load(world, old, build, [hold]) as upgrade:
+def test_a_held_upgrade_is_rolled_back_and_then_finished(build, version, new_world):
+    level, hold = version.level, "--max-feature-level=%d" % version.level
+    with new_world() as world, verified_load(world, version, build, [hold]) as upgrade:
         first, second, last = servers = world.servers()
 
         def release(server):
@@ -233,7 +209,7 @@ def test_a_held_upgrade_is_rolled_back_and_then_finished(build, version, level, 
         upgrade.lead(first)
         wait_until("the level has risen to the limit", lambda: levels(first)[1] == level)
         for server in servers:
-            upgrade.switch(server, old.server)
+            upgrade.switch(server, version.server)
         for server in servers:
             upgrade.switch(server, build.server)
         release(first)

@@ -1,7 +1,6 @@
 """Released clients work with this server and this libquoral, and this version's clients work with released servers."""
 
 import ast
-import glob
 import os
 import re
 import signal
@@ -39,8 +38,7 @@ def write(path, text):
 
 def test_no_flag_is_removed(build, version):
     def flags(server):
-        option = "--help-all" if "--help-all" in run(server, "--help") else "--help"
-        return set(re.findall(r"^  (--[\w-]+)", run(server, option), re.M))
+        return set(re.findall(r"^  (--[\w-]+)", run(server, "--help-all"), re.M))
 
     old, new = flags(version.server), flags(build.server)
     assert old and not old - new
@@ -55,26 +53,12 @@ def test_no_metric_is_removed_or_changes_its_type(build, new_member, version):
     assert old and not old - metrics(build.server)
 
 
-def test_released_protocol_tests_pass(build, directory):
-    """These tests of the ZeroMQ protocol were released with a client of their own. Every release up to 0.7.0 makes the
-    same assertions in these parts, but the earlier ones allow only a few seconds for each step."""
-    source = released.version("0.7.0", "help").source  # this target compiles nothing
-    tests = os.path.join(directory, "tests", "integration")
-    os.makedirs(tests)
-    os.symlink(os.path.join(source, "messages"), os.path.join(directory, "messages"))
-    for name in "native.py", "native_client.py", "support.py":
-        text = read(source, "tests", "integration", name)
-        write(os.path.join(tests, name), text.replace("timeout=10)", "timeout=%d)" % support.PATIENCE_S))
-    run(*support.dying_with_parent([sys.executable, os.path.join(tests, "native.py"), "--server", build.server,
-                                    "--part=calls", "--part=streams", "--part=errors"]))
-
-
 # ---- quoralctl ----
 
 
 def released_commands(version):
     """The command lines that the release's own tests ran."""
-    (script,) = glob.glob(version.source + "/tests/integration/**/ctl_script.py", recursive=True)  # it has moved
+    script = version.source + "/tests/integration/harness/ctl_script.py"
     steps = re.search(r"^STEPS = (\[.*?^\])", read(script), re.S | re.M)
     return ast.literal_eval(steps[1])
 
@@ -118,12 +102,10 @@ def evaluate(expressions, include, directory):
     return run(source[:-2]).splitlines()
 
 
-@pytest.fixture(params=[name if name in (released.OLDEST, released.NEWEST)
-                        else pytest.param(name, marks=pytest.mark.hunt) for name in released.NAMES])
-def headers(request, directory):
-    """The directory of a release's quoral.h. This needs no build, so the hunt compares every release."""
-    released.unpack(request.param, directory, "client")
-    return os.path.join(directory, "client")
+@pytest.fixture
+def headers(version):
+    """The directory of the release's quoral.h."""
+    return os.path.join(version.source, "client")
 
 
 def test_no_library_function_is_removed(build, headers):
@@ -183,12 +165,6 @@ def check_python_example(member, root, directory):
     run("protoc", "-I", ".", "--python_out=" + directory, *protos, cwd=os.path.join(root, "messages"))
     write(os.path.join(directory, "etcd", "__init__.py"), "")  # takes precedence over Debian's python3-etcd
     source = read(root, "client/examples/native.py")
-    survives_lost_sessions = "def greet" in source
-    if not survives_lost_sessions:
-        # A pause of three seconds would end the earliest examples, so they ask for the longest heartbeat interval.
-        source, count = re.subn("flags, call_id, 0,", "flags, call_id, 60000 * (command == HELLO),", source)
-        assert count == 1
-
     client = Client(member)
     client.put("py/a", "1")
     program = Program(sys.executable, "-u", write(os.path.join(directory, "example.py"), source), member.native, "py/")
@@ -203,15 +179,14 @@ def check_python_example(member, root, directory):
         rpc.RequestOp(request_put=rpc.PutRequest(key=b"py/a", value=b"4"))]))
     program.expect("^6 {b'py/a': b'4', b'py/large': b'x{20000}'}$")
     assert not re.search("^6 {b'py/a': b'1'", program.text, re.M), "part of a transaction was shown"
-    if survives_lost_sessions:
-        time.sleep(4)  # it has to answer heartbeats
-        client.put("py/large", "y" * 20000)
-        program.expect("^7 {b'py/a': b'4', b'py/large': b'y{20000}'}$")
-        program.signal(signal.SIGSTOP)
-        time.sleep(4)  # its session expires
-        client.put("py/large", "z" * 20000)
-        program.signal(signal.SIGCONT)
-        program.expect("^8 {b'py/a': b'4', b'py/large': b'z{20000}'}$")
+    time.sleep(4)  # it has to answer heartbeats
+    client.put("py/large", "y" * 20000)
+    program.expect("^7 {b'py/a': b'4', b'py/large': b'y{20000}'}$")
+    program.signal(signal.SIGSTOP)
+    time.sleep(4)  # its session expires
+    client.put("py/large", "z" * 20000)
+    program.signal(signal.SIGCONT)
+    program.expect("^8 {b'py/a': b'4', b'py/large': b'z{20000}'}$")
 
 
 def test_old_python_example_works_with_the_new_server(member, version, directory):
@@ -234,9 +209,7 @@ def put_with_short_lease(client, key):
         return False
 
 
-@pytest.mark.parametrize("name", released.MIXED)
-def test_services_and_caches_continue_through_a_rolling_upgrade(build, new_cluster, name):
-    version = released.version(name)
+def test_services_and_caches_continue_through_a_rolling_upgrade(build, new_cluster, version):
     cluster = new_cluster(binary=version.server, zeromq=True, timing=["--election-timeout=4000"])
     caches = [Program(example(each.programs, "cache"), cluster.native, "config/") for each in (version, build)]
     finders = [Program(example(each.programs, "discover"), cluster.native, "resize") for each in (version, build)]

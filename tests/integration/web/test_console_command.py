@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from deployment import docker_engine
-from harness import released, support
+from harness import support
 from harness.browser import Browser
 from harness.cluster import BRISK
 from harness.program import Program
@@ -256,10 +256,3 @@ def test_the_guides_command_runs_it_from_the_image(build: Any, directory: str) -
     assert "edited" in docker_engine.docker(*ctl, "get", "note")
     proxy.signal(signal.SIGINT)
     assert proxy.wait() == 0
-
-
-@pytest.mark.hunt
-def test_members_whose_pages_have_absolute_urls_are_skipped(build: Any, new_member: Any) -> None:
-    old = new_member(binary=released.version("0.19.4").server)
-    assert "version 0.20 or later" in failure(command(build, [old]))
-    assert '"console/app.js"' in fetch(Proxy(*command(build, [old, new_member()])), "/")[2]

@@ -146,30 +146,9 @@ def test_json_keeps_a_special_byte_at_any_offset(member):
 
 
 @pytest.mark.hunt
-def test_json_is_refused_only_by_the_old_members_of_a_secured_cluster(build, new_cluster):
-    cluster = new_cluster(binary=released.version("0.20.0").server, secret=True, join=True, start=False)
-    new, old, _ = cluster.members
-    new.binary = build.server
-    cluster.start()
-    cluster.administer("put", "/a/k", "v")
-    keys = curve_keys(cluster.credentials("root"))
-
-    def first(member, text):
-        wait_for_history(member, keys)
-        return Reader(member, text, curve=keys, awaits_history=False).receive()
-
-    assert first(new, b"J/a/*")[1:] == first(old, b"W/a/*")[1:]
-    topic, hint = first(old, b"J/a/*")
-    assert topic == b"J/a/*!" and hint.startswith(b"subscribe to W")
-    for text in (b"", b"J", b"Jobs/", b"J/a/", b"J/a/*x"):
-        topic, hint = first(new, text)
-        assert topic == first(old, text)[0] and hint.startswith(b"subscribe to J")
-
-
-@pytest.mark.hunt
-def test_w_has_the_frames_of_the_release_before_json(build, new_cluster, seed):
-    cluster = new_cluster("--native-progress-interval=1m", binary=released.version("0.20.0").server, zeromq=True,
-                          start=False)
+def test_w_has_the_frames_of_the_last_release(build, new_cluster, seed):
+    cluster = new_cluster("--native-progress-interval=1m", binary=released.version(released.NEWEST).server,
+                          zeromq=True, start=False)
     cluster.members[0].binary = build.server
     cluster.start().leader()
     store, rng = Store(cluster.members[0]), random.Random(seed)
@@ -203,11 +182,11 @@ def filtered(streams, rng):
 
 
 @pytest.mark.hunt
-def test_parts_have_at_most_128_changes_and_mix_with_the_larger_parts_of_a_release(build, new_cluster, seed):
-    cluster = new_cluster(binary=released.version("0.19.4").server, zeromq=True, start=False)
+def test_parts_have_at_most_128_changes_and_mix_with_those_of_the_last_release(build, new_cluster, seed):
+    cluster = new_cluster(binary=released.version(released.NEWEST).server, zeromq=True, start=False)
     cluster.members[0].binary = build.server
     cluster.start().leader()
-    # The release puts 256 of these deletions in a part, so a subscriber can switch members within the revision.
+    # The deletions need several parts, so a subscriber can switch members within the revision.
     store, keys = Store(cluster.members[0]), [b"/a/%0241d" % i for i in range(700)]
     for first in range(0, len(keys), 100):
         state = store.txn(*((key, b"v") for key in keys[first:first + 100]))
@@ -222,7 +201,7 @@ def test_parts_have_at_most_128_changes_and_mix_with_the_larger_parts_of_a_relea
     read_through(store.delete(b"/a/", prefix=True))
     read_through(store.put(b"/a/last", b"v"))
     new, old = (max(len(message[4:]) // 3 for message in stream) for stream in streams)
-    assert new == 128 < old
+    assert new == old == 128
     expected = [x for kind, value in ((b"put", b"v"), (b"delete", b"")) for key in keys for x in (kind, key, value)]
     rng = random.Random(seed)
     for _ in range(200):

@@ -8,7 +8,7 @@ import threading
 import pytest
 import zmq
 
-from harness import released, resources, support
+from harness import resources, support
 from harness.client import Client, Ctl
 from harness.cluster import CALM
 from harness.native_client import new_socket
@@ -121,19 +121,6 @@ def test_permission_is_granted_and_revoked(new_cluster, name):
     record.touch()
     support.wait_until("it is refused", lambda: subscriber.errors.read_text().count("\n") > refusals)
     assert not subscriber.check()
-
-
-@pytest.mark.hunt
-@pytest.mark.parametrize("name", NAMES)
-def test_an_old_member_does_not_stop_the_subscriber(new_cluster, new_member, name):
-    """It answers with a hint of two frames, as during a rolling upgrade."""
-    old = new_member(binary=released.version("0.20.0", "quorald").server, zeromq=True)
-    cluster = new_cluster(size=1, zeromq=True)
-    record = Record(cluster)
-    subscriber = Subscriber(name, command_for(name, NEVER_S), record, [old.publish, cluster.members[0].publish])
-    subscriber.expect_error("K/config/*")
-    record.touch()
-    subscriber.catch_up()
 
 
 class Proxy:

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from backup.test_quorald_restore import run
-from harness import netns, released, resources, stores
+from harness import netns, released, resources
 from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.program import Program, python_program
@@ -120,7 +120,7 @@ def test_from_the_past_from_now_and_from_the_future_through_a_restart(site):
 
 
 @pytest.mark.hunt
-@pytest.mark.parametrize("version", ["0.6.0", "0.17.0"])
+@pytest.mark.parametrize("version", released.LIVE)
 def test_released_members(build, quoral, new_cluster, version):
     site = Site(build, quoral, new_cluster(binary=released.version(version).server, size=1, zeromq=True))
     check_past_present_and_future(site)
@@ -207,7 +207,6 @@ def check_slow_readers(site):
     for i in range(100):
         site.put(**{"large%d" % i: bytes([i + 1]) * MIB})
     site.delete_all()
-    # 0.6.0 sends nothing for several seconds of CPU time, so there is no progress to wait for.
     site.expect(readers, seconds=10 * PATIENCE_S)
     if not site.build.sanitizers:
         assert all(peak_bytes(reader) - peak < 50 * MIB for reader, peak in zip(readers, before))
@@ -264,21 +263,3 @@ def test_kills_and_a_partition(network, build, quoral, new_cluster):
         if turn % 2:
             site.expect(readers)
         cluster.members[turn % 3].start()
-
-
-@pytest.mark.hunt
-def test_a_restore_of_a_released_member_that_keeps_its_ids(build, quoral, new_cluster, directory):
-    old = released.version("0.17.0")
-    cluster = new_cluster(binary=old.server, size=1, zeromq=True)
-    site, member = Site(build, quoral, cluster), cluster.members[0]
-    readers = started(site.readers())
-    site.ctl("snapshot", "save", directory + "/backup.db")
-    site.put(a=b"lost")
-    site.expect(readers)
-    cluster.stop()
-    cluster.wipe(member)
-    stores.run(old.utl, "snapshot", "restore", directory + "/backup.db", "--data-dir=" + member.data_dir,
-               "--name=" + member.label, "--initial-cluster=" + cluster.founders,
-               "--initial-advertise-peer-urls=" + member.peer_url)
-    cluster.start()
-    expect_end(readers, ABORTED, "restored or replaced")

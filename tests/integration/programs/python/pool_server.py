@@ -16,7 +16,7 @@ import sys
 
 import quoral
 
-STATS = quoral.Stats() if hasattr(quoral, "Stats") else None  # versions before 0.14.0 have none
+STATS = quoral.Stats()
 
 
 def wait_for_input(libc):
@@ -80,8 +80,7 @@ def main(endpoints, service, *words):
     options = {name: int(value) if value.isdigit() else value for name, value in (word.split("=", 1) for word in words)}
     options = {"bind": "tcp://127.0.0.1:*", "ttl": 600, "drain": 600, **options}
     options = {name: value for name, value in options.items() if value != "default"}
-    if STATS is not None:
-        options["stats"] = STATS
+    options["stats"] = STATS
     if "secure" in options:
         options["secure"] = True
     if options.pop("asyncio", False):
