@@ -92,7 +92,6 @@ void hint_auth_management(FILE *err)
 void hint_versions(FILE *err)
 {
     fputs("Warning: a member runs an older version that does not support this feature; upgrade all "
-          "members first (\"endpoint status --cluster -w table\" shows their versions). In a new "
-          "cluster, every member must have started once\n",
+          "members first (\"endpoint status --cluster -w table\" shows their versions)\n",
           err);
 }

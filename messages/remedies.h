@@ -59,6 +59,12 @@
     "Then run `quoralctl alarm disarm`."
 #define CLIENT_ALARM_REMEDY "A client raised this alarm. Clear it with `quoralctl alarm disarm`."
 
+/* Follows the words for the member that is refused. */
+#define TOO_OLD_REMEDY                                                                             \
+    "runs a version before 0.24.0, or has a max-feature-level below 12: either upgrade all "       \
+    "members to 0.24.0 first and remove that setting, or stop all members and start them with "    \
+    "this version"
+
 /* A format that takes the cluster's level. */
 #define ABOVE_MAX_LEVEL                                                                            \
     "the cluster is already at feature level %llu, which cannot be lowered; raise or remove "      \

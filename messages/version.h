@@ -8,6 +8,9 @@
  * new belongs to a level and is used only once every member has it: docs/guides/upgrading.md#feature-levels, which
  * lists the levels. */
 #define FEATURE_LEVEL 13
+/* The lowest level of a process that may be a member: that of version 0.24.0. Stored data may have any lower level, and
+ * is applied by its rules until a leader has raised the level through the log. */
+#define LEVEL_FLOOR 12
 
 /* What begins with a level. */
 #define LEVEL_RECORD_LOG                                                                           \

@@ -444,8 +444,8 @@ typedef struct {
     uint64_t since_us;
 } msg_peer_status_t;
 
-/* The feature level that the processes of all members have, this one's included: the lowest; 0 also when one of them
- * is silent. Said when it changes, beginning with 0. */
+/* The feature level that the processes of all members have, this one's included: the lowest. A silent member
+ * counts as LEVEL_FLOOR. Sent at the start, and when it changes. */
 typedef struct {
     uint64_t level;
 } msg_peers_level_t;

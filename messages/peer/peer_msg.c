@@ -8,7 +8,6 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/raft_log/operations.h"
-#include "messages/version.h"
 
 const char *peer_kind_name(peer_kind_t kind)
 {
@@ -85,9 +84,6 @@ uint64_t peer_msg_level(const peer_msg_t *self)
         for (size_t i = 0; i < self->u.append.entries.count; i++) {
             const entry_t *entry = &self->u.append.entries.items[i];
             level = higher(level, entry->type, entry->payload);
-            if (entry->time_ms && level < LEVEL_REVISION_TIME) {
-                level = LEVEL_REVISION_TIME;
-            }
         }
     } else if (self->kind == PEER_PROPOSE_FWD) {
         for (size_t i = 0; i < self->u.propose.count; i++) {

@@ -11,41 +11,43 @@
 #include "messages/raft_log/log_mark.h"
 
 /* X(kind, who handles it at the receiver, the feature level that a process needs to know it). Whoever says something
- * new need not ask: what a member's process does not know is not sent to it, and counted as dropped. */
+ * new need not ask: what a member's process does not know is not sent to it, and counted as dropped.
+ * A process below LEVEL_FLOOR can read only what shows it that a cluster exists, and questions whose answers show its
+ * version. It thus follows no leader that would ignore it. */
 /* clang-format off */
 #define PEER_KINDS(X) \
-    X(REQ_PREVOTE, ELECTION,   0) /* vote_request; term: the one that would be stood for */ \
-    X(PREVOTE,     ELECTION,   0) /* vote; granted: term as asked, else the voter's */ \
-    X(REQ_VOTE,    ELECTION,   0) /* vote_request */ \
-    X(VOTE,        ELECTION,   0) /* vote */ \
-    X(TIMEOUT_NOW, ELECTION,   0) /* timeout_now: campaign at once, the leader hands over */ \
-    X(APPEND,      REPLICATOR, 0) /* append */ \
-    X(APPEND_ACK,  REPLICATOR, 0) /* append_ack */ \
-    X(HEARTBEAT,   REPLICATOR, 0) /* heartbeat */ \
-    X(HB_ACK,      REPLICATOR, 0) /* heartbeat: round only */ \
-    X(READ_FWD,    REPLICATOR, 0) /* read: id */ \
-    X(READ_FWD_AT, REPLICATOR, 0) /* read: id, index; or error: no such index now */ \
-    X(PROPOSE_FWD, REPLICATOR, 0) /* propose */ \
-    X(PROPOSE_ACK, REPLICATOR, 0) /* propose_reply: forwards up to id that were taken lie at or below index */ \
-    X(PROPOSE_REJ, REPLICATOR, 0) /* propose_reply: id never entered the log, error says why */ \
-    X(LEASE_FWD,   LEASE,      0) /* lease_ask */ \
-    X(LEASE_REPLY, LEASE,      0) /* lease_answer */ \
-    X(SNAP_META,   REPLICATOR, 0) /* snap_meta */ \
-    X(SNAP_CHUNK,  KEEPER,     0) /* snap_chunk */ \
-    X(SNAP_ACK,    KEEPER,     0) /* snap_ack */ \
-    X(PING,        PEER,       0) /* ping: stays within the peer actors */ \
-    X(PONG,        PEER,       0) /* ping, as it came */ \
-    X(WHO,         PEER,       0) /* a process that joins asks which cluster this is */ \
-    X(CLUSTER,     PEER,       0) /* cluster: the answer */ \
-    X(DOUBTS,      KEEPER,     1) /* doubts: which of these keys and leases are there? */ \
-    X(DOUBTS_ANSWER, KEEPER,   1) /* doubts: what is known of each */ \
-    X(HASH,        KEEPER,     2) /* hash: what is the sum of your keys at this revision? */ \
-    X(HASHED,      KEEPER,     2) /* hash: that, or why not */ \
-    X(REPORTS,     LEASE,      5) /* reports: what holders of leases have said here */ \
-    X(OVERVIEW_ASK, MAINTENANCE,    5) /* overview: requests a report */ \
-    X(OVERVIEW,    MAINTENANCE,     5) /* overview: the report */ \
-    X(JOIN,        PEER,       8) /* join: a quoral.JoinRequest, from a process that need not be a member */ \
-    X(JOIN_REPLY,  PEER,       8) /* join: a quoral.JoinReply, sent on the connection of the request */
+    X(REQ_PREVOTE, ELECTION,   12) /* vote_request; term: the one that would be stood for */ \
+    X(PREVOTE,     ELECTION,   12) /* vote; granted: term as asked, else the voter's */ \
+    X(REQ_VOTE,    ELECTION,   12) /* vote_request */ \
+    X(VOTE,        ELECTION,   12) /* vote */ \
+    X(TIMEOUT_NOW, ELECTION,   12) /* timeout_now: campaign at once, the leader hands over */ \
+    X(APPEND,      REPLICATOR, 12) /* append */ \
+    X(APPEND_ACK,  REPLICATOR, 12) /* append_ack */ \
+    X(HEARTBEAT,   REPLICATOR, 12) /* heartbeat */ \
+    X(HB_ACK,      REPLICATOR, 12) /* heartbeat: round only */ \
+    X(READ_FWD,    REPLICATOR, 12) /* read: id */ \
+    X(READ_FWD_AT, REPLICATOR, 12) /* read: id, index; or error: no such index now */ \
+    X(PROPOSE_FWD, REPLICATOR, 12) /* propose */ \
+    X(PROPOSE_ACK, REPLICATOR, 12) /* propose_reply: forwards up to id that were taken lie at or below index */ \
+    X(PROPOSE_REJ, REPLICATOR, 12) /* propose_reply: id never entered the log, error says why */ \
+    X(LEASE_FWD,   LEASE,      12) /* lease_ask */ \
+    X(LEASE_REPLY, LEASE,      12) /* lease_answer */ \
+    X(SNAP_META,   REPLICATOR, 12) /* snap_meta */ \
+    X(SNAP_CHUNK,  KEEPER,     12) /* snap_chunk */ \
+    X(SNAP_ACK,    KEEPER,     12) /* snap_ack */ \
+    X(PING,        PEER,        0) /* ping: stays within the peer actors */ \
+    X(PONG,        PEER,       12) /* ping, as it came */ \
+    X(WHO,         PEER,        0) /* a process that joins asks which cluster this is */ \
+    X(CLUSTER,     PEER,        0) /* cluster: the answer */ \
+    X(DOUBTS,      KEEPER,     12) /* doubts: which of these keys and leases are there? */ \
+    X(DOUBTS_ANSWER, KEEPER,   12) /* doubts: what is known of each */ \
+    X(HASH,        KEEPER,     12) /* hash: what is the sum of your keys at this revision? */ \
+    X(HASHED,      KEEPER,     12) /* hash: that, or why not */ \
+    X(REPORTS,     LEASE,      12) /* reports: what holders of leases have said here */ \
+    X(OVERVIEW_ASK, MAINTENANCE,    12) /* overview: requests a report */ \
+    X(OVERVIEW,    MAINTENANCE,     12) /* overview: the report */ \
+    X(JOIN,        PEER,        0) /* join: a quoral.JoinRequest, from a process that need not be a member */ \
+    X(JOIN_REPLY,  PEER,       12) /* join: a quoral.JoinReply, sent on the connection of the request */
 /* clang-format on */
 
 typedef enum {

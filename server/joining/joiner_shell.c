@@ -7,6 +7,7 @@
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/remedies.h"
 #include "messages/version.h"
 #include "net/name_cache_shell.h"
 #include "net/wait_reason_shell.h"
@@ -204,6 +205,12 @@ static void receive_replies(joiner_shell_t *self, join_target_t *target, uint64_
     bool is_own = false;
     for (int i = 0; i < LIMIT_PEER_BURST && (msg = contact_receive(&target->contact, &header));
          i++) {
+        /* It counts as silent, so this process neither joins its cluster nor founds another one. */
+        if (header.level < LEVEL_FLOOR) {
+            target->contact.refusal = "it " TOO_OLD_REMEDY;
+            peer_msg_free(&msg);
+            continue;
+        }
         target->heard_us = now_us;
         target->last_refusal = NULL;
         target->doublings = 0;

@@ -78,7 +78,7 @@
     X(DISCOVERY_FALLBACK, "discovery-fallback", CHOICE, "exit", RULE, CLUSTERING, false, "exit,proxy", "What to do when discovery fails; only 'exit'.") \
     X(DISCOVERY_SRV, "discovery-srv", STRING, "", RULE, CLUSTERING, true, "", "Domain whose SRV records, _etcd-server-ssl._tcp (https) and _etcd-server._tcp (http), replace --initial-cluster. Peer certificates must contain the record's target.") \
     X(DISCOVERY_SRV_NAME, "discovery-srv-name", STRING, "", RULE, CLUSTERING, true, "", "Suffix for the SRV names: 'prod' looks up _etcd-server-prod._tcp.") \
-    X(MAX_LEVEL, "max-feature-level", UINT, "0", RULE, CLUSTERING, true, "", "Hold the cluster's feature level, so that an upgrade can be rolled back. At least 6, or 8 with --join (0 for no limit).") \
+    X(MAX_LEVEL, "max-feature-level", UINT, "0", RULE, CLUSTERING, true, "", "Hold the cluster's feature level, so that an upgrade can be rolled back. At least 12 (0 for no limit).") \
     X(STRICT_RECONFIG, "strict-reconfig-check", BOOL, "true", ON, CLUSTERING, true, "", "Reject reconfiguration requests that would cause quorum loss.") \
     X(PRE_VOTE, "pre-vote", BOOL, "true", ON, CLUSTERING, true, "", "Check that an election can be won before increasing the term (Raft pre-vote).") \
     X(COMPACTION_RETENTION, "auto-compaction-retention", STRING, "0", RULE, CLUSTERING, true, "", "History that automatic compaction keeps, as a duration or a number (0 to disable). The leader's setting applies.") \

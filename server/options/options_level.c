@@ -5,19 +5,16 @@
 
 char *options_check_level(const flag_set_t *flags, options_t *self)
 {
-    /* The member refuses peer messages above its limit, so the limit must cover all those that it depends on. */
-    bool uses_join = self->join.founders.count > 0;
-    unsigned lowest = self->secret_path ? LEVEL_CREDENTIALS
-                      : uses_join       ? LEVEL_JOIN
-                                        : LEVEL_ENTRY_PARTS;
     self->max_level = flags->values[FLAG_MAX_LEVEL].number;
-    if (self->max_level && (self->max_level < lowest || self->max_level > FEATURE_LEVEL)) {
+    if (self->max_level > FEATURE_LEVEL) {
         return xasprintf(
-            "--max-feature-level must be between %u and %d%s; it is a feature level, not a version",
-            lowest, FEATURE_LEVEL,
-            self->secret_path ? " with --secret"
-            : uses_join       ? " with --join"
-                              : "");
+            "--max-feature-level must be between %d and %d; it is a feature level, not a version",
+            LEVEL_FLOOR, FEATURE_LEVEL);
+    }
+    if (self->max_level && self->max_level < LEVEL_FLOOR) {
+        return xasprintf("--max-feature-level must be at least %d, the level of 0.24.0: remove it "
+                         "or raise it, which rules out a rollback to a version with a lower level",
+                         LEVEL_FLOOR);
     }
     return NULL;
 }

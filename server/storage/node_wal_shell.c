@@ -177,6 +177,9 @@ static char *query_cluster(const node_wal_cfg_t *cfg, const join_context_t *join
 static char *create_joining(const node_wal_cfg_t *cfg, const join_answer_t *answer,
                             uint64_t member_id)
 {
+    if (answer->is_too_old) {
+        return xasprintf("member %llx " TOO_OLD_REMEDY, (unsigned long long)answer->member_id);
+    }
     if (cfg->options->max_level && answer->level > cfg->options->max_level) {
         return xasprintf(ABOVE_MAX_LEVEL, (unsigned long long)answer->level);
     }

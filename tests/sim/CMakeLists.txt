@@ -9,6 +9,7 @@ target_link_libraries(sim PRIVATE test_support native_client web)
 #   --history      members compact automatically
 #   --instances    instances of a service take a share of the steps
 #   --lost-history a disk is rolled back, and members with the lost entries return
+#   --absent-founder  a majority of a new cluster starts without the last member
 #   --checkpoints  members record the remaining TTL of leases
 #   --stalls       actors stop in the middle of a turn
 #   --pipelines    clients pipeline puts, which must survive faults of the leader
@@ -40,6 +41,7 @@ else()
     ci_test(sim.instances sim --seeds 20 --instances)
     ci_test(sim.lost_history sim --seeds 40 --lost-history)
     ci_test(sim.lost_history_unplanned_commit sim --seed 51628302 --lost-history)
+    ci_test(sim.absent_founder sim --seeds 8 --absent-founder)
     ci_test(sim.checkpoints sim --seeds 10 --checkpoints)
     ci_test(sim.stalls sim --seeds 10 --stalls)
     ci_test(sim.pipelines sim --seeds 15 --pipelines)

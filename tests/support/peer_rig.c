@@ -156,7 +156,9 @@ void peer_rig_give(core_test_t *test, const peer_header_t *header, const peer_ms
                    const char *route)
 {
     msg_t *msg = msg_new(MSG_FRAME);
-    msg->u.frame.frame = peer_frame_encode(header, content);
+    peer_header_t complete = *header;
+    complete.level = header->level ? header->level : LEVEL_FLOOR;
+    msg->u.frame.frame = peer_frame_encode(&complete, content);
     msg->u.frame.route = route ? bytes_new(route, strlen(route)) : NULL;
     core_test_send(test, PORT_NETWORK, &msg);
 }
@@ -201,7 +203,7 @@ void peer_rig_send(core_test_t *test, actor_id_t from, uint64_t member, peer_kin
     prng_t prng = {.state = 9};
     msg_t *msg = msg_new(MSG_PEER);
     msg->u.peer = (msg_peer_t){.member = member, .content = peer_sample(kind, &prng)};
-    while ((kind == PEER_APPEND || kind == PEER_PROPOSE_FWD) && peer_msg_level(msg->u.peer.content) > 0) {
+    while ((kind == PEER_APPEND || kind == PEER_PROPOSE_FWD) && peer_msg_level(msg->u.peer.content) > LEVEL_FLOOR) {
         peer_msg_free(&msg->u.peer.content); /* not a broadcast */
         msg->u.peer.content = peer_sample(kind, &prng);
     }

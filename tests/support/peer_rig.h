@@ -24,6 +24,7 @@ void peer_rig_expect_level(core_test_t *test, uint64_t level);
 void peer_rig_skip_all(core_test_t *test);
 void peer_rig_wait_until(core_test_t *test, uint64_t us);
 /* Delivers any message with any header. */
+/* A header without a level gets LEVEL_FLOOR. */
 void peer_rig_give(core_test_t *test, const peer_header_t *header, const peer_msg_t *content,
                    const char *route);
 /* Delivers a message of this kind from another process, which need not be a member. */

@@ -20,7 +20,7 @@ typedef struct {
     bool has_failed; /* at least one attempt to connect has failed */
     bool was_connected;
     bool has_wrong_keys; /* the other side has answered, and the CURVE settings do not match */
-    const char *refusal; /* why, if CURVE was the reason */
+    const char *refusal; /* why, if CURVE or the other side's version was the reason */
 } contact_t;
 
 /* Connects to `url` at `address`, which is one of its name_cache_url_addresses. Certificates and CURVE keys must match

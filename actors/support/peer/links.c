@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/version.h"
 
 void links_deinit(links_t *self)
 {
@@ -102,7 +103,7 @@ uint64_t links_level(const links_t *self, uint64_t own)
     uint64_t lowest = own;
     for (size_t i = 0; i < self->count; i++) {
         const peer_link_t *link = &self->items[i];
-        uint64_t level = link->is_active && link->level_is_known ? link->level : 0;
+        uint64_t level = link->is_active && link->level_is_known ? link->level : LEVEL_FLOOR;
         lowest = link->is_member && level < lowest ? level : lowest;
     }
     return lowest;

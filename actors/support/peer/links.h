@@ -31,9 +31,10 @@ typedef struct {
     uint64_t held_since_us;      /* when `incarnation` last changed */
     bool has_closed;             /* a connection to it has been closed or refused */
     bool is_contact; /* it leads to an address, and `id` is not a member ID (peer_contacts.c) */
-    uint64_t ask_until_us; /* a contact gets PINGs until then */
-    uint64_t level;        /* its feature level; */
-    bool level_is_known;   /* not before it speaks, nor when it seems to have ended */
+    uint64_t ask_until_us;    /* a contact gets PINGs until then */
+    uint64_t level;           /* its feature level; */
+    bool level_is_known;      /* not before it speaks, nor when it seems to have ended */
+    uint64_t old_incarnation; /* a process whose claim has shown a version before 0.20.0; or 0 */
     peer_member_metrics_t *metrics;
 } peer_link_t;
 
@@ -58,7 +59,8 @@ bool links_have_silent_voter(const links_t *self);
 /* Counts the voters that do not answer PINGs. */
 size_t links_unreachable_voters(const links_t *self);
 
-/* The lowest feature level of all members' processes, `own` included; 0 also when one of them is silent. */
+/* The lowest feature level of all members' processes, `own` included. A silent one counts as LEVEL_FLOOR, since it
+ * would be refused with less. */
 uint64_t links_level(const links_t *self, uint64_t own);
 
 /* Is the member's process known to be below this feature level? */

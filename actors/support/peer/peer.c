@@ -13,6 +13,7 @@
 #include "actors/support/peer/peer_private.h"
 #include "base/xalloc.h"
 #include "messages/peer/peer_codec.h"
+#include "messages/version.h"
 
 enum { PING_LEAST_US = 250000 };
 /* Frames above BULK_FRAME_BYTES are counted until a later PING is answered. The consensus connection is congested once
@@ -271,7 +272,7 @@ static bool is_held_back(const peer_t *self, peer_link_t *link, const peer_msg_t
 }
 
 /* Not who is refused itself; and not what the member's process does not know. Until that is heard, it counts as
- * knowing nothing new. */
+ * LEVEL_FLOOR. */
 static bool may_hear(const peer_t *self, const peer_link_t *link, const peer_msg_t *msg)
 {
     if (self->conflicts.is_muted) {
@@ -281,7 +282,7 @@ static bool may_hear(const peer_t *self, const peer_link_t *link, const peer_msg
         return true; /* it knows all that is said here */
     }
     return !link_is_behind(link, self->level) &&
-           peer_msg_level(msg) <= (link->level_is_known ? link->level : 0);
+           peer_msg_level(msg) <= (link->level_is_known ? link->level : LEVEL_FLOOR);
 }
 
 void peer_report_unsent(peer_t *self, outbox_t *out)

@@ -16,7 +16,7 @@
  * that its own log does not know yet (Raft dissertation section 4.1), or it would never learn of it. Ids
  * whose removal is committed are refused, and told so: their process then ends. Processes below the
  * feature level in force are refused, too, and hear nothing but PINGs: the later one that takes their place may
- * know this member by them alone. */
+ * know this member by them alone. Processes below LEVEL_FLOOR are refused at any level in force. */
 #pragma once
 
 #include "actors/runtime/continuous_backup.h"

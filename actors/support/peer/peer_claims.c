@@ -285,7 +285,8 @@ static ping_t read_ping(const peer_t *self, const peer_header_t *header, const p
     return ping;
 }
 
-bool claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us, outbox_t *out)
+claim_outcome_t claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us,
+                               outbox_t *out)
 {
     const peer_header_t *header = &frame->header;
     peer_msg_t *msg = NULL;
@@ -294,7 +295,11 @@ bool claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us, ou
                               : NULL;
     peer_msg_free(&msg);
     if (!claim) {
-        return false;
+        return CLAIM_CONTINUE;
+    }
+    if (!claim->tracks_writes) {
+        quoral__peer_claim__free_unpacked(claim, NULL);
+        return CLAIM_TOO_OLD;
     }
     /* An address in the flags may be another name for this member, and a copy may advertise this member's address. */
     bool is_own = header->from == self->cfg.member_id &&
@@ -305,5 +310,5 @@ bool claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us, ou
     }
     bool is_done = header->to == 0 || claim->is_permanent;
     quoral__peer_claim__free_unpacked(claim, NULL);
-    return is_done;
+    return is_done ? CLAIM_DONE : CLAIM_CONTINUE;
 }

@@ -82,9 +82,16 @@ void conflicts_end_turn(peer_t *self, uint64_t now_us, outbox_t *out);
 
 /* Returns the claim for an ordinary PING over this link. The caller owns it. */
 bytes_t *claims_encode(peer_t *self, const peer_link_t *link);
-/* Examines a PING before the usual checks, because those reject the senders that matter here. Returns whether the frame
- * needs no further handling. */
-bool claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us, outbox_t *out);
+
+typedef enum {
+    CLAIM_CONTINUE, /* the frame is also an ordinary PING */
+    CLAIM_DONE,     /* it needs no further handling */
+    CLAIM_TOO_OLD   /* the claim was not examined, because it lacks what decides a conflict */
+} claim_outcome_t;
+
+/* Examines a PING before the usual checks, because those reject the senders that matter here. */
+claim_outcome_t claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us,
+                               outbox_t *out);
 
 /* ---- peer_forks.c ---- */
 

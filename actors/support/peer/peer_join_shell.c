@@ -82,6 +82,7 @@ static void receive(asked_t *asked)
             .configuration = bytes_take(&msg->u.cluster.configuration),
             .published = bytes_take(&msg->u.cluster.published),
             .level = msg->u.cluster.level,
+            .is_too_old = header.level < LEVEL_FLOOR,
         };
     }
 }

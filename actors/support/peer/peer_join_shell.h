@@ -13,7 +13,8 @@ typedef struct {
     bool is_committed;
     bytes_t *configuration;
     bytes_t *published;
-    uint64_t level; /* the feature level in force */
+    uint64_t level;  /* the feature level in force */
+    bool is_too_old; /* its process is below LEVEL_FLOOR */
 } join_answer_t;
 
 typedef struct {

@@ -9,6 +9,7 @@
 #include "messages/limits.h"
 #include "messages/peer/peer_codec.h"
 #include "messages/remedies.h"
+#include "messages/version.h"
 
 /* Counts the refusal, and returns whether it should be logged now. */
 static bool count_refusal(peer_t *self, const peer_frame_t *frame, const char *why, uint64_t now_us)
@@ -383,6 +384,24 @@ static void receive(peer_t *self, const peer_frame_t *frame, size_t bytes, uint6
     dispatch(self, link, &content, now_us, out);
 }
 
+/* Returns whether the sender is known to run a version that may not be mixed with this one. */
+static bool is_too_old(const peer_t *self, const peer_header_t *header)
+{
+    const peer_link_t *link = links_find(&self->links, header->from);
+    return header->level < LEVEL_FLOOR ||
+           (link && link->old_incarnation != 0 && link->old_incarnation == header->incarnation);
+}
+
+/* Version 0.19.0 has the level of 0.24.0, and only its claims give it away. So the link remembers the process. */
+static void refuse_too_old(peer_t *self, const peer_frame_t *frame, uint64_t now_us, outbox_t *out)
+{
+    peer_link_t *link = links_find(&self->links, frame->header.from);
+    if (link && frame->header.level >= LEVEL_FLOOR) {
+        link->old_incarnation = frame->header.incarnation;
+    }
+    refuse(self, frame, "the sender " TOO_OLD_REMEDY, now_us, out);
+}
+
 void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *out)
 {
     peer_frame_t opened;
@@ -391,8 +410,16 @@ void peer_on_frame(peer_t *self, msg_frame_t *frame, uint64_t now_us, outbox_t *
         refuse_unreadable(self, &opened, rc, now_us, out);
         return;
     }
-    if ((opened.kind == PEER_PING && claims_on_ping(self, &opened, now_us, out)) ||
-        self->conflicts.is_permanent) {
+    if (opened.kind != PEER_WHO && is_too_old(self, &opened.header)) {
+        refuse_too_old(self, &opened, now_us, out);
+        return;
+    }
+    claim_outcome_t claim =
+        opened.kind == PEER_PING ? claims_on_ping(self, &opened, now_us, out) : CLAIM_CONTINUE;
+    if (claim == CLAIM_TOO_OLD) {
+        refuse_too_old(self, &opened, now_us, out);
+    }
+    if (claim != CLAIM_CONTINUE || self->conflicts.is_permanent) {
         return;
     }
     if (opened.kind == PEER_WHO) {

@@ -83,7 +83,7 @@ def test_a_restore_that_waits_for_founders_says_so_and_expires_no_lease(new_clus
     run(first, "restore", backup)
     run(second, "reset")
     run(third, "reset")
-    second.extra.append("--max-feature-level=10")  # it confirms the restore, but cannot join
+    second.extra.append("--max-feature-level=12")  # it confirms the restore, but cannot join
     first.start(wait=False)
     membership.ends(second.start(wait=False), "cannot be lowered", code=1)
     support.wait_until("the overview explains the wait",

@@ -79,17 +79,16 @@ def test_welcome_names_a_new_history_from_the_first_moment_of_a_forced_recovery(
 
 
 def test_welcome_is_repeated_on_request_when_the_history_begins(new_cluster):
-    """A cluster stays below feature level 11 until it has heard from every founder."""
+    """A cluster has no history until it has elected its first leader."""
     cluster = new_cluster(zeromq=True, timing=BRISK, start=False)
-    first, second, third = cluster.members
+    first, second, _ = cluster.members
     first.start(wait=False)
-    second.start()
     native = support.load_native()
-    plain, asking = (native_client.Client(second.native, heartbeat_ms=1000) for _ in range(2))
+    plain, asking = (native_client.Client(first.native, heartbeat_ms=1000) for _ in range(2))
     welcome = asking.hello(body=native.Hello(awaits_history=True).SerializeToString())
     assert native.Welcome.FromString(welcome).history_id == 0
     plain.hello()
-    third.start(wait=False)
+    second.start(wait=False)
 
     def repeated():
         assert plain.receive(0.01) is None

@@ -11,7 +11,6 @@ import pytest
 from harness import support
 from harness.certificates import Authority
 from harness.client import Client, Ctl
-from harness.contents import auth, call_auth
 
 pytestmark = pytest.mark.xdist_group("secured_messages")
 
@@ -29,18 +28,6 @@ sys.stdin.read()
 @pytest.fixture(scope="module")
 def secured(new_cluster):
     return new_cluster(secured=["/services/"], size=1)
-
-
-def test_users_can_be_added_as_soon_as_a_new_cluster_is_ready(build, new_cluster):
-    """The feature level that users need rises only after the last member has started."""
-    cluster = new_cluster(start=False)
-    first, second, last = cluster.members
-    first.start(wait=False)
-    second.start()
-    early = Ctl(build.ctl, second).run("role", "add", "early")
-    assert "not capable" in early.stderr and "every member must have started once" in early.stderr
-    last.start()
-    call_auth(Client(last), "RoleAdd", auth.AuthRequest(name="app"))
 
 
 def test_the_server_ignores_the_credentials_variable_of_clients(new_member):

@@ -92,7 +92,6 @@ def test_mistakes_stop_the_member_before_it_has_data(network, build, directory):
     assert "--secret is empty" in refusal("--secret=")
     assert "is empty" in refusal(QUORAL_SECRET="")
     assert "is empty" in refusal("--config-file", saved("secret:\n"))
-    assert "with --secret" in refusal(secret, "--max-feature-level=9")
     assert "not its content" in refusal(QUORAL_SECRET=text)
     assert "cut off" in refusal("--secret", saved(text[:-9]))
     assert "set `secret` in file" in refusal(secret, "--config-file", saved("name: a\n"))

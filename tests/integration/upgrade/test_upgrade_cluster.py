@@ -220,16 +220,16 @@ def test_a_held_upgrade_is_rolled_back_and_then_finished(build, version, new_wor
 
 
 def test_a_hold_is_shown_and_cannot_lower_the_level(build, new_cluster):
-    hold = "--max-feature-level=8"
+    hold = "--max-feature-level=12"
     member = new_cluster(hold, join=True, size=1).members[0]
-    wait_until("the level has risen to the limit", lambda: levels(member)[1] == 8)
-    assert "holds the feature level at 8" in Ctl(build.ctl, member)("endpoint", "overview")
+    wait_until("the level has risen to the limit", lambda: levels(member)[1] == 12)
+    assert "holds the feature level at 12" in Ctl(build.ctl, member)("endpoint", "overview")
     member.terminate()
     member.extra.remove(hold)
     member.start()
-    wait_until("the level has risen", lambda: levels(member)[1] > 8)
+    wait_until("the level has risen", lambda: levels(member)[1] > 12)
     member.terminate()
-    for level, error in (8, "cannot be lowered"), (7, "must be between 8 and"), (1000, "must be between 8 and"):
+    for level, error in (12, "cannot be lowered"), (11, "must be at least 12"), (1000, "must be between 12 and"):
         member.extra.append("--max-feature-level=%d" % level)
         member.start(wait=False)
         membership.ends(member, error)
@@ -241,12 +241,12 @@ def test_a_hold_is_shown_and_cannot_lower_the_level(build, new_cluster):
 def test_a_member_with_a_lower_hold_does_not_join(build, new_cluster, join):
     cluster = new_cluster(join=join, size=1)
     founder, new = cluster.members[0], cluster.new_server("new")
-    wait_until("the level has risen", lambda: levels(founder)[1] > 8)
+    wait_until("the level has risen", lambda: levels(founder)[1] > 12)
     if not join:
         Ctl(build.ctl, founder)("member", "add", "new", "--learner", "--peer-urls=" + new.peer_url)
     both = cluster.founders + ",new=" + new.peer_url
     new.extra += cluster.joining_flags(new) if join else cluster.flags(new, both, "existing")
-    new.extra.append("--max-feature-level=8")
+    new.extra.append("--max-feature-level=12")
     membership.ends(new.start(wait=False), "cannot be lowered")
     new.extra.pop()
     new.start()

@@ -89,19 +89,10 @@ static void propose_level(api_t *self, publish_t *publish, uint64_t level)
     buf_deinit(&request);
 }
 
-/* The highest level that all members support. In a managed cluster, even unreachable members support LEVEL_JOIN.
- * With --secret they support LEVEL_CREDENTIALS, so a majority is enough to secure a cluster. */
-static uint64_t wanted_level(const api_t *self)
-{
-    bool is_managed = self->members && self->members->voters > 0;
-    uint64_t lowest = self->cfg.secret ? LEVEL_CREDENTIALS : is_managed ? LEVEL_JOIN : 0;
-    return self->peers_level < lowest ? lowest : self->peers_level;
-}
-
 /* Members are replaced by earlier and later versions at any time: each time peer says so, this is looked at again. */
 static bool may_raise_level(const api_t *self)
 {
-    return self->role.role == ROLE_LEADER && wanted_level(self) > self->level;
+    return self->role.role == ROLE_LEADER && self->peers_level > self->level;
 }
 
 /* A managed member's name is set by its registration with the leader, not by this proposal. */
@@ -173,7 +164,7 @@ static void end_request(api_t *self, publish_t *publish, bool success)
 /* Else nothing is left to do. */
 static void raise_level(api_t *self, publish_t *publish)
 {
-    /* A new cluster may raise its level in two steps, and has no history ID until the second. */
+    /* A new cluster may raise its level in two steps: to the floor, and then to what all members have reported. */
     if (publish->proposed_level != 0 && self->level >= publish->proposed_level) {
         publish->proposed_level = 0;
         publish->level_next_us = self->now_us;
@@ -184,7 +175,7 @@ static void raise_level(api_t *self, publish_t *publish)
     } else if (!outbox_room(self->out, ACTOR_REPLICATOR)) {
         retry(self, publish, true);
     } else if (may_propose(self, publish, &publish->level_next_us)) {
-        propose_level(self, publish, wanted_level(self));
+        propose_level(self, publish, self->peers_level);
     }
 }
 
@@ -211,7 +202,7 @@ static void secure(api_t *self, publish_t *publish)
 {
     if (may_raise_level(self)) {
         raise_level(self, publish);
-    } else if (self->role.role == ROLE_LEADER &&
+    } else if (self->role.role == ROLE_LEADER && self->level >= LEVEL_FLOOR &&
                may_propose(self, publish, &publish->secure_next_us)) {
         buf_t request = {0};
         credential_encode(&self->cfg.secret->built_in, PB_SECURE_REQUEST_BUILT_IN, &request);

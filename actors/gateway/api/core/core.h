@@ -49,7 +49,7 @@ struct api {
     bool is_replica;                /* it does not vote either, but serves everything */
     bool is_removed;                /* other members report that this one was removed */
     uint64_t level;                 /* the cluster's feature level */
-    uint64_t peers_level;           /* the level that all members support; 0 = unknown */
+    uint64_t peers_level;           /* the level that all members support; 0 = not reported yet */
 
     shared_t *store;      /* NULL until the store is open */
     uint64_t store_index; /* its applied index when it was opened or installed */

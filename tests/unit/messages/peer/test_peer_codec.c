@@ -416,43 +416,47 @@ TEST(errors_travel_as_texts)
     bytes_unref(&frame);
 }
 
-/* What d9e30b3, the first version, takes: it looks at the byte behind the checksum. */
-static bool is_for_level_0(const peer_msg_t *msg)
+/* Every version looks at the byte behind the checksum. */
+static bool is_for_level(const peer_msg_t *msg, uint64_t level)
 {
     peer_frame_t opened;
     bytes_t *frame = peer_frame_encode(&header, msg);
-    int rc = peer_frame_open(bytes_slice(frame), 0, &opened);
+    int rc = peer_frame_open(bytes_slice(frame), level, &opened);
     assert_true(rc == 0 || rc == PEER_FRAME_VERSION);
-    assert_int_equal(bytes_slice(frame).data[4] == 1, rc == 0);
-    assert_int_equal(peer_frame_open(bytes_slice(frame), 2, &opened), 0);
+    assert_int_equal(bytes_slice(frame).data[4] <= 1 + level, rc == 0);
+    assert_int_equal(peer_frame_open(bytes_slice(frame), FEATURE_LEVEL, &opened), 0);
     bytes_unref(&frame);
     return rc == 0;
+}
+
+TEST(a_process_below_the_floor_reads_no_consensus_message)
+{
+    for (int kind = PEER_NONE + 1; kind < PEER_KINDS_COUNT; kind++) {
+        const peer_msg_t msg = {.kind = (peer_kind_t)kind};
+        bool is_for_all =
+            kind == PEER_PING || kind == PEER_WHO || kind == PEER_CLUSTER || kind == PEER_JOIN;
+        assert_int_equal(is_for_level(&msg, is_for_all ? 0 : LEVEL_FLOOR - 1), is_for_all);
+    }
 }
 
 TEST(frames_say_which_level_their_reader_needs)
 {
     peer_msg_t *append = peer_msg_new(PEER_APPEND, 7);
-    assert_true(is_for_level_0(append));
-    entry_t entry = {.index = 1, .term = 7, .payload = peer_sample_raise(1)};
+    assert_true(is_for_level(append, LEVEL_FLOOR));
+    entry_t entry = {.index = 1, .term = 7, .payload = peer_sample_raise(FEATURE_LEVEL)};
     entries_append(&append->u.append.entries, &entry);
-    assert_false(is_for_level_0(append));
+    assert_false(is_for_level(append, LEVEL_FLOOR));
     peer_msg_t *propose = peer_msg_new(PEER_PROPOSE_FWD, 7);
     propose->u.propose.items = xcalloc(1, sizeof(proposal_t));
     propose->u.propose.items[0].payload = bytes_take(&entry.payload);
     propose->u.propose.count = 1;
-    assert_false(is_for_level_0(propose));
+    assert_false(is_for_level(propose, LEVEL_FLOOR));
     propose->u.propose.items[0].type = ENTRY_CONFIGURATION; /* its bytes mean something else */
-    assert_true(is_for_level_0(propose));
+    assert_true(is_for_level(propose, LEVEL_FLOOR));
     peer_msg_t *meta = peer_msg_new(PEER_SNAP_META, 7);
-    assert_true(is_for_level_0(meta));
-    meta->u.snap_meta.level = 1;
-    assert_false(is_for_level_0(meta));
-    peer_msg_t *timed = peer_msg_new(PEER_APPEND, 7);
-    entry = (entry_t){.index = 1, .term = 7, .time_ms = 1};
-    entries_append(&timed->u.append.entries, &entry);
-    assert_false(is_for_level_0(timed));
-    assert_int_equal(peer_msg_level(timed), LEVEL_REVISION_TIME);
-    peer_msg_free(&timed);
+    assert_true(is_for_level(meta, LEVEL_FLOOR));
+    meta->u.snap_meta.level = FEATURE_LEVEL;
+    assert_false(is_for_level(meta, LEVEL_FLOOR));
     peer_msg_free(&append);
     peer_msg_free(&propose);
     peer_msg_free(&meta);

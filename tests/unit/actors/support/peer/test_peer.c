@@ -28,6 +28,7 @@ TEST(it_links_to_the_others_of_the_log)
     assert_true(slice_equal(bytes_slice(ping->u.ping.urls), slice_str("http://m1:1")));
     peer_msg_free(&ping);
     peer_rig_skip_frame(&test, 2, PEER_PING);
+    peer_rig_expect_level(&test, LEVEL_FLOOR);
     core_test_expect_nothing(&test);
     assert_int_equal(peer_ops.deadline(test.core), test.now_us + 250000);
     core_test_end(&test);
@@ -332,12 +333,12 @@ TEST(what_is_not_for_it_is_refused)
         peer_header_t header;
         const char *error;
     } cases[] = {
-        {{CLUSTER + 1, 2, ME, 20, 1, 0}, "cluster ID mismatch: " OTHER_CLUSTER_REMEDY},
-        {{CLUSTER, 2, 3, 20, 1, 0}, "the message is for another member"},
-        {{CLUSTER, 2, 0, 20, 1, 0}, "the message is for another member"},
-        {{CLUSTER, ME, ME, 20, 1, 0}, "the sender has this member's ID"},
-        {{CLUSTER, 8, ME, 20, 1, 0}, "the sender is not a member"},
-        {{CLUSTER, 2, ME, 0, 1, 0}, "malformed message"},
+        {{CLUSTER + 1, 2, ME, 20, LEVEL_FLOOR, 0}, "cluster ID mismatch: " OTHER_CLUSTER_REMEDY},
+        {{CLUSTER, 2, 3, 20, LEVEL_FLOOR, 0}, "the message is for another member"},
+        {{CLUSTER, 2, 0, 20, LEVEL_FLOOR, 0}, "the message is for another member"},
+        {{CLUSTER, ME, ME, 20, LEVEL_FLOOR, 0}, "the sender has this member's ID"},
+        {{CLUSTER, 8, ME, 20, LEVEL_FLOOR, 0}, "the sender is not a member"},
+        {{CLUSTER, 2, ME, 0, LEVEL_FLOOR, 0}, "malformed message"},
     };
     core_test_t test = peer_rig_start("12");
     core_test_flush(&test);

@@ -42,7 +42,7 @@ static Quoral__JoinReply *expect_reply(core_test_t *test)
     assert_true(slice_equal(bytes_slice(msg->u.frame.route), slice_str("route")));
     peer_frame_t frame;
     peer_msg_t *content = NULL;
-    assert_int_equal(peer_frame_open(bytes_slice(msg->u.frame.frame), LEVEL_JOIN, &frame), 0);
+    assert_int_equal(peer_frame_open(bytes_slice(msg->u.frame.frame), LEVEL_FLOOR, &frame), 0);
     assert_int_equal(peer_frame_decode(&frame, &content), 0);
     assert_int_equal(content->kind, PEER_JOIN_REPLY);
     Quoral__JoinReply *reply = join_reply_decode(bytes_slice(content->u.join.encoded));

@@ -127,6 +127,7 @@ static sender_t sender(const char *voters, uint64_t history_id)
     self.claim.urls = (ProtobufCBinaryData){.len = sizeof url - 1, .data = url};
     self.claim.route = QUORAL__PEER_CLAIM__ROUTE__OTHER;
     self.claim.is_serving = true;
+    self.claim.tracks_writes = true;
     self.claim.reply_to = PROCESS;
     return self;
 }
@@ -263,7 +264,6 @@ static sender_t survivor(void)
     end.time_ms = FORK_MS;
     sender_t self = sender("3", CHILD);
     self.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
-    self.claim.tracks_writes = true;
     self.claim.written_in = CHILD;
     self.claim.ends = ends;
     self.claim.n_ends = 1;
@@ -311,17 +311,15 @@ TEST(an_ancestor_yields_only_if_the_survivor_has_its_last_write)
     }
 }
 
-TEST(a_survivor_of_an_earlier_version_never_stops_a_serving_majority_with_writes)
+TEST(a_survivor_that_does_not_know_its_fork_never_stops_a_cluster_with_writes)
 {
-    for (unsigned bits = 0; bits < 4; bits++) {
-        bool is_serving = bits & 1;
+    for (int is_serving = 0; is_serving < 2; is_serving++) {
         core_test_t test = start("123", "", ROOT, is_serving ? ME : 0);
         apply_up_to(&test, ROOT, FORK_INDEX, FORK_INDEX);
-        sender_t earlier = sender("389", CHILD);
-        earlier.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
-        earlier.claim.tracks_writes = (bits & 2) != 0;
-        hear(&test, earlier, 5);
-        assert_int_equal(seen.has_exited, !is_serving && !earlier.claim.tracks_writes);
+        sender_t from = sender("389", CHILD);
+        from.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
+        hear(&test, from, 5);
+        assert_false(seen.has_exited);
         core_test_end(&test);
     }
 }

@@ -13,6 +13,7 @@
 #include "actors/runtime/mailbox_shell.h"
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
+#include "messages/version.h"
 #include "net/listen_shell.h"
 #include "membership.pb-c.h"
 #include "messages/limits.h"
@@ -227,7 +228,8 @@ static void other_receives(rig_t *rig, peer_kind_t kind, peer_msg_t **msg_p)
 
 static void other_says(zsock_t *dealer, const peer_msg_t *msg)
 {
-    const peer_header_t header = {.cluster_id = CLUSTER, .from = OTHER, .to = ME, .incarnation = 9};
+    const peer_header_t header = {
+        .cluster_id = CLUSTER, .from = OTHER, .to = ME, .incarnation = 9, .level = FEATURE_LEVEL};
     bytes_t *frame = peer_frame_encode(&header, msg);
     slice_t content = bytes_slice(frame);
     assert_int_equal(zmq_send(zsock_resolve(dealer), content.data, content.len, 0), content.len);

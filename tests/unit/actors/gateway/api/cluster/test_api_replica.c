@@ -33,7 +33,7 @@ static api_rig_t *new_replica(const rig_options_t *options)
     api_rig_t *rig = api_rig_new(options);
     api_rig_ready(rig);
     api_rig_role(rig, ROLE_FOLLOWER, LEADER);
-    api_rig_level(rig, LEVEL_JOIN);
+    api_rig_level(rig, LEVEL_FLOOR);
     store_cluster(rig, 3, true);
     return rig;
 }

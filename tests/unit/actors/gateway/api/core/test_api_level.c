@@ -97,14 +97,13 @@ TEST(a_leader_raises_the_level_as_far_as_all_members_allow)
 }
 
 /* The configuration has this member under another name, which must not cause a proposal. */
-TEST(a_managed_cluster_reaches_the_level_of_join_even_if_a_member_is_silent)
+TEST(a_managed_member_publishes_itself_only_if_its_entry_is_new)
 {
     api_rig_t *rig = *state;
     rig->voters_target = 1;
     api_rig_members(rig, &(rig_member_t){.name = "former", .is_managed = true}, 1);
     api_rig_role(rig, ROLE_LEADER, RIG_MEMBER_ID);
     api_rig_turn(rig);
-    apply_raise(rig, expect_raise(rig, LEVEL_JOIN), LEVEL_JOIN);
     expect_rest(rig);
 
     /* A member that has expired and rejoined publishes itself again. */

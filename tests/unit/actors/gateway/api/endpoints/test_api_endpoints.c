@@ -92,7 +92,6 @@ static void wait_a_second(api_rig_t *rig)
 static int setup(void **state)
 {
     api_rig_t *rig = api_rig_new_ready();
-    api_rig_level(rig, LEVEL_JOIN); /* or the leader of a managed cluster would propose it */
     api_set_native_port(rig->api, 2381);
     *state = rig;
     return 0;
