@@ -63,7 +63,7 @@ typedef struct {
 } joiner_cfg_t;
 
 typedef enum {
-    JOINER_SEND, /* send `bytes` to `url` in a JOIN frame, and a WHO frame for older versions */
+    JOINER_SEND,          /* send `bytes` to `url` in a JOIN frame */
     JOINER_SAVE_PROMISE,  /* store `bytes` atomically */
     JOINER_DROP_PROMISE,  /* delete them */
     JOINER_SAVE_EVIDENCE, /* store `bytes` apart from the promise; NULL deletes the evidence */
@@ -105,9 +105,6 @@ void joiner_destroy(joiner_t **self_p);
 bytes_t *joiner_answer(joiner_t *self, slice_t request);
 /* The content of a JOIN_REPLY, on the connection to the `url` of a SEND. */
 void joiner_on_reply(joiner_t *self, const char *url, slice_t reply);
-/* A CLUSTER frame on such a connection. The IDs are those of the frame's header. */
-void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uint64_t member_id,
-                       const peer_cluster_t *cluster);
 /* A PING frame for any member, on the peer listener. The last two are those of peer_ping_t. */
 void joiner_on_ping(joiner_t *self, uint64_t cluster_id, slice_t urls, slice_t claim);
 /* The latest DNS answer for the founders' name, as one peer URL for each address. */

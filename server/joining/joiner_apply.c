@@ -308,11 +308,9 @@ static void wait_for_leader(joiner_t *self, const joiner_contact_t *view)
                               view->reply->cluster_id, lost, voters, view->url));
         return;
     }
-    const char *why =
-        view->is_legacy
-            ? "runs a version without --join; upgrade all of its members"
-            : "has not answered through a leader; a majority of its voters must be running";
-    joiner_wait(self, xasprintf("cluster %" PRIx64 " %s", view->reply->cluster_id, why));
+    joiner_wait(self, xasprintf("cluster %" PRIx64 " has not answered through a leader; a majority "
+                                "of its voters must be running",
+                                view->reply->cluster_id));
 }
 
 /* While a cluster adopts --join, its configuration may know the founders only by other URLs. */

@@ -326,28 +326,17 @@ static void note_member(joiner_t *self, joiner_contact_t *contact)
     }
 }
 
-/* A current version answers both JOIN and WHO, and its JOIN_REPLY says more. */
-static bool supersedes(const joiner_contact_t *contact, const Quoral__JoinReply *reply,
-                       bool is_legacy)
-{
-    if (!contact->reply || contact->is_legacy) {
-        return true;
-    }
-    return !is_legacy && reply->round >= contact->reply->round;
-}
-
-static void store_reply(joiner_t *self, joiner_contact_t *contact, slice_t encoded, bool is_legacy)
+static void store_reply(joiner_t *self, joiner_contact_t *contact, slice_t encoded)
 {
     Quoral__JoinReply *reply = contact ? join_reply_decode(encoded) : NULL;
     bool is_member = reply && reply->state == QUORAL__JOIN_REPLY__STATE__MEMBER;
     if (!reply || (is_member && reply->cluster_id == 0) || !joiner_is_recent(self, reply) ||
-        !supersedes(contact, reply, is_legacy)) {
+        (contact->reply && reply->round < contact->reply->round)) {
         quoral__join_reply__free_unpacked(reply, NULL);
         return;
     }
     joiner_contact_drop_reply(contact);
     contact->reply = reply;
-    contact->is_legacy = is_legacy;
     self->has_news = true;
     if (is_member) {
         note_member(self, contact);
@@ -356,32 +345,8 @@ static void store_reply(joiner_t *self, joiner_contact_t *contact, slice_t encod
 
 void joiner_on_reply(joiner_t *self, const char *url, slice_t reply)
 {
-    store_reply(self, find_contact(self, url), reply, false);
+    store_reply(self, find_contact(self, url), reply);
     joiner_names_on_reply(self, url, reply);
-}
-
-void joiner_on_cluster(joiner_t *self, const char *url, uint64_t cluster_id, uint64_t member_id,
-                       const peer_cluster_t *cluster)
-{
-    size_t count = 0;
-    uint64_t *published = join_ids_decode(bytes_slice(cluster->published), &count);
-    slice_t configuration = bytes_slice(cluster->configuration);
-    Quoral__JoinReply reply = QUORAL__JOIN_REPLY__INIT;
-    reply.round = self->poll;
-    reply.state = QUORAL__JOIN_REPLY__STATE__MEMBER;
-    reply.member_id = member_id;
-    reply.cluster_id = cluster_id;
-    reply.configuration = (ProtobufCBinaryData){.len = configuration.len,
-                                                .data = (uint8_t *)(uintptr_t)configuration.data};
-    reply.index = cluster->index;
-    reply.is_committed = cluster->is_committed;
-    reply.published = published;
-    reply.n_published = count < LIMIT_MEMBERS ? count : LIMIT_MEMBERS;
-    reply.level = cluster->level;
-    bytes_t *encoded = join_message_encode(&reply.base);
-    store_reply(self, find_contact(self, url), bytes_slice(encoded), true);
-    bytes_unref(&encoded);
-    free(published);
 }
 
 void joiner_contacts_poll(joiner_t *self)
@@ -394,7 +359,7 @@ void joiner_contacts_poll(joiner_t *self)
         contact->is_send_due = !contact->is_local;
         if (contact->is_local) {
             bytes_t *reply = joiner_answer(self, bytes_slice(self->request));
-            store_reply(self, contact, bytes_slice(reply), false);
+            store_reply(self, contact, bytes_slice(reply));
             bytes_unref(&reply);
         }
     }

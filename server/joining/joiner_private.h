@@ -31,7 +31,6 @@ typedef struct {
     bool is_send_due;
     Quoral__JoinReply *reply;             /* the latest one; NULL if there is no recent reply */
     Quoral__Configuration *configuration; /* the reply's, if its state is MEMBER */
-    bool is_legacy;                       /* the reply was converted from a CLUSTER frame */
 
     bool may_be_nat; /* the URL is one of joiner_cfg_t.nat_urls */
     bool

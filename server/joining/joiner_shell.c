@@ -182,7 +182,6 @@ static void send_unsent(const joiner_shell_t *self, join_target_t *target)
 {
     const peer_msg_t join = {.kind = PEER_JOIN, .u.join.encoded = target->unsent};
     if (target->unsent && contact_send(&target->contact, self->sender, &join)) {
-        (void)contact_send(&target->contact, self->sender, &(peer_msg_t){.kind = PEER_WHO});
         bytes_unref(&target->unsent);
     }
 }
@@ -217,8 +216,6 @@ static void receive_replies(joiner_shell_t *self, join_target_t *target, uint64_
         is_own = header.from == self->sender;
         if (msg->kind == PEER_JOIN_REPLY) {
             joiner_on_reply(self->joiner, url, bytes_slice(msg->u.join.encoded));
-        } else if (msg->kind == PEER_CLUSTER) {
-            joiner_on_cluster(self->joiner, url, header.cluster_id, header.from, &msg->u.cluster);
         }
         peer_msg_free(&msg);
     }

@@ -74,16 +74,12 @@ static void feed(joiner_t *joiner, uint64_t round, uint64_t *now_us, slice_t *in
     uint8_t choice = input_byte(input);
     const char *url = senders[choice >> 7];
     slice_t bytes = choice % 5 >= 2 ? input_bytes(input, 255) : (slice_t){0};
-    peer_cluster_t cluster = {.is_committed = choice & 64};
     bytes_t *answer = NULL;
     switch (choice % 5) {
     case 0: *now_us += choice * UINT64_C(10000); break;
     case 1: reply(joiner, url, round, input); break;
     case 2: joiner_on_ping(joiner, choice / 16, bytes, bytes); break;
-    case 3: answer = joiner_answer(joiner, bytes); break;
-    default:
-        cluster.configuration = cluster.published = answer = bytes_new(bytes.data, bytes.len);
-        joiner_on_cluster(joiner, url, choice / 16, 2, &cluster);
+    default: answer = joiner_answer(joiner, bytes);
     }
     bytes_unref(&answer);
 }

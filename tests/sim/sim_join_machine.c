@@ -186,7 +186,7 @@ static void start_joiner(member_t *member)
     urls_deinit(&join.founders);
 }
 
-/* Takes ownership of `encoded`, which is NULL for a WHO. */
+/* Takes ownership of `encoded`. */
 static void send_frame(const member_t *member, peer_kind_t kind, bytes_t *encoded,
                        occurrence_t arrival)
 {
@@ -205,9 +205,6 @@ static void ask(const member_t *member, const joiner_action_t *action)
     const occurrence_t arrival = {.slot = machine_at(member->sim->join, member->slot, address),
                                   .a = JOIN_QUESTION | member->slot << 8 | (uint64_t)address << 16};
     send_frame(member, PEER_JOIN, bytes_ref(action->bytes), arrival);
-    if (member->sim->options.old_permille) {
-        send_frame(member, PEER_WHO, NULL, arrival);
-    }
 }
 
 static void exit_process(member_t *member)
@@ -489,8 +486,6 @@ static void pass_to_joiner(member_t *member, const occurrence_t *event)
                    (occurrence_t){.slot = event->a >> 8 & 0xff, .a = answer_to(event->a)});
     } else if (msg->kind == PEER_JOIN_REPLY) {
         joiner_on_reply(joiner, url, bytes_slice(msg->u.join.encoded));
-    } else if (msg->kind == PEER_CLUSTER && event->kind == EVENT_JOIN) {
-        joiner_on_cluster(joiner, url, frame.header.cluster_id, frame.header.from, &msg->u.cluster);
     }
     peer_msg_free(&msg);
 }

@@ -679,20 +679,6 @@ TEST(an_added_id_is_taken_only_if_a_quorum_answers_and_it_has_never_run)
     assert_int_equal(t.last.member_id, OLD_A);
 }
 
-TEST(an_older_version_counts_as_a_member)
-{
-    t.replies[1].member_id = t.replies[2].member_id = 0;
-    peer_cluster_t cluster = {.configuration = join_message_encode(&t.configuration.base)};
-    start();
-    for (int i = 0; i < MANY_POLLS; i++) {
-        poll(1);
-        joiner_on_cluster(t.joiner, url_b, CLUSTER, B, &cluster);
-    }
-    bytes_unref(&cluster.configuration);
-    assert_non_null(strstr(t.text, "runs a version without --join"));
-    assert_int_equal(own_state().state, STATE(SURVIVOR));
-}
-
 TEST(a_damaged_member_joins_only_after_its_former_id_is_gone)
 {
     t.cfg.mode = JOINER_DAMAGED;
