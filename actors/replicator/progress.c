@@ -79,7 +79,6 @@ bool progress_heard(progress_t *self, uint64_t incarnation, uint64_t now_us)
 bool progress_acked(progress_t *self, uint64_t index)
 {
     bool is_news = index > self->match;
-    self->refusals_at_match = 0;
     if (is_news) {
         self->match = index;
     }
@@ -106,7 +105,6 @@ bool progress_refused(progress_t *self, uint64_t prev_index, uint64_t agree_inde
     /* If the follower refuses an index that it has acknowledged, the message was delayed or the follower has lost
      * entries. In both cases an immediate probe would only repeat the last one. */
     bool is_probe = self->state == PROGRESS_PROBE;
-    self->refusals_at_match += is_probe && prev_index > 0 && prev_index == self->match;
     bool is_old = prev_index <= self->match || (is_probe && prev_index != self->next - 1);
     if (is_old || prev_index == 0 || self->state == PROGRESS_SNAPSHOT) {
         return false; /* what follows nothing can't be refused */

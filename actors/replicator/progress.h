@@ -46,7 +46,6 @@ typedef struct {
     uint64_t snapshot_retry_us; /* the end of the wait after a failed snapshot */
     bool is_repeated;           /* the next probe says again what has not been answered */
     uint64_t match_at_tick;     /* at the last heartbeat: whether appends in flight get anywhere */
-    uint64_t refusals_at_match; /* probes after `match` refused since its last acknowledgement */
     uint64_t snapshot_id;       /* of the transfer under way */
     uint64_t keep_from;         /* entries from here on are kept for it; 0 = none on purpose */
     uint64_t

@@ -165,7 +165,6 @@ static void refuse(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
     assert(is_known);
     (void)is_known;
     ack->round = self->round_seen;
-    ack->is_watched = true;
     ack->repair_above = replicator_repair_above(self);
     ack->condition = replicator_condition(self);
     ack->budgets = replicator_budgets(self);
@@ -255,7 +254,6 @@ static void acknowledge(replicator_t *self, outbox_t *out)
         .ok = true,
         .index = self->match < self->durable ? self->match : self->durable,
         .round = self->round_seen,
-        .is_watched = true,
         .clock_ms = wall_clock_ms(&self->cfg.clock),
         .repair_above = replicator_repair_above(self),
         .condition = replicator_condition(self),
@@ -274,7 +272,6 @@ static void acknowledge_heartbeat(replicator_t *self, outbox_t *out)
 {
     peer_msg_t *answer = peer_msg_new(PEER_HB_ACK, self->open);
     answer->u.heartbeat.round = self->round_seen;
-    answer->u.heartbeat.is_watched = true;
     answer->u.heartbeat.clock_ms = wall_clock_ms(&self->cfg.clock);
     answer->u.heartbeat.repair_above = replicator_repair_above(self);
     answer->u.heartbeat.condition = replicator_condition(self);

@@ -6,7 +6,6 @@
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
-#include "messages/remedies.h"
 
 /* ---- who follows ---- */
 
@@ -393,22 +392,6 @@ static uint64_t agree_at(const replicator_t *self, const peer_append_ack_t *ack)
     return raft_log_last_with_term(&self->log, ack->hint_index, ack->hint_term);
 }
 
-/* A follower that has lost entries normally exits at the first heartbeat. Versions before 0.7.0 do not, so
- * the leader logs a warning once there are too many refusals for delayed messages to be the cause. */
-static void on_refusal(const replicator_t *self, progress_t *follower, const peer_append_ack_t *ack,
-                       outbox_t *out)
-{
-    enum { REFUSALS_REPORTED = 20 };
-    uint64_t before = follower->refusals_at_match;
-    progress_refused(follower, ack->index, agree_at(self, ack));
-    if (before < REFUSALS_REPORTED && follower->refusals_at_match == REFUSALS_REPORTED) {
-        outbox_log(out, LEVEL_WARN, "a follower no longer has entries that it has acknowledged",
-                   LOG_FIELDS(log_hex("member", follower->member),
-                              log_u64("acknowledged", follower->match),
-                              log_text("remedy", LOST_LOG_REMEDY)));
-    }
-}
-
 void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
     const peer_append_ack_t *ack = &peer->content->u.append_ack;
@@ -420,7 +403,7 @@ void replicator_on_append_ack(replicator_t *self, const msg_peer_t *peer, outbox
     follower->standing.condition = ack->condition;
     follower->budgets = ack->budgets;
     if (!ack->ok) {
-        on_refusal(self, follower, ack, out);
+        progress_refused(follower, ack->index, agree_at(self, ack));
     } else if (ack->index > raft_log_last_index(&self->log)) {
         replicator_complain(self, peer,
                             "ignored an acknowledgment of entries beyond the end of the log", out);

@@ -6,7 +6,7 @@
 
 typedef struct {
     size_t ample, reclaiming, storing, unheard; /* voters */
-    bool is_mixed, is_reclaiming;
+    bool is_reclaiming;
 } census_t;
 
 static census_t count_member(uint64_t state, bool is_voter, bool is_alive)
@@ -25,15 +25,11 @@ static census_t count_follower(const replicator_t *self, const progress_t *follo
     bool is_alive = replicator_is_alive(self, follower);
     census_t one = count_member(state, follower->is_voter, is_alive);
     one.unheard = follower->is_voter && !is_alive && is_too_early;
-    one.is_mixed = follower->was_heard && state == SPACE_UNKNOWN;
     return one;
 }
 
 static space_need_t need_for(const census_t *all, census_t one, size_t quorum)
 {
-    if (all->is_mixed) {
-        return NEED_ALWAYS;
-    }
     /* A frozen member's alarm would fail the writes that are only waiting for another member. */
     if (all->ample - one.ample + (one.storing ? 0 : all->reclaiming) >= quorum) {
         return NEED_NONE;
@@ -87,9 +83,6 @@ static uint64_t missing_bytes(const replicator_t *self, const progress_t *follow
 static space_need_t need_of_follower(const replicator_t *self, const census_t *all,
                                      const progress_t *follower)
 {
-    if (all->is_mixed) {
-        return NEED_ALWAYS;
-    }
     /* A decision replaces all that the previous leader has said. Without the follower's position, it could not say
      * that a snapshot is needed, and a frozen follower would resume without the space for one. */
     if (!follower->was_heard) {
@@ -123,12 +116,11 @@ void replicator_decide_needs(replicator_t *self)
         all.reclaiming += one.reclaiming;
         all.storing += one.storing;
         all.unheard += one.unheard;
-        all.is_mixed |= one.is_mixed;
         all.is_reclaiming |= one.is_reclaiming;
     }
     size_t quorum = configuration_quorum(&self->configuration);
     space->majority_has_space =
-        self->follower_count > 0 && all.ample >= quorum && !all.is_mixed && !all.is_reclaiming;
+        self->follower_count > 0 && all.ample >= quorum && !all.is_reclaiming;
     replicator_hear_space(self, (peer_space_t){.need = need_for(&all, own, quorum)});
     for (size_t i = 0; i < self->follower_count; i++) {
         self->followers[i].need = need_of_follower(self, &all, &self->followers[i]);

@@ -188,7 +188,6 @@ enum { TOP_LIMIT_MAX = 50 }; /* deeper ranks would only show the noise of the sa
 typedef struct {
     uint64_t member;
     bytes_t *text;    /* fields of quoral.MemberOverview, or of quoral.TopMember; NULL = missing */
-    bool is_too_old;  /* its version does not have this kind of report */
     bool is_withheld; /* for Top: it knows users or roles that the caller was not checked against */
 } overview_item_t;
 typedef struct {

@@ -275,12 +275,6 @@ int peer_frame_open(slice_t bytes, uint64_t level, peer_frame_t *frame)
             return PEER_FRAME_MALFORMED;
         }
     }
-    if (frame->kind == PEER_TIMEOUT_NOW && !content) { /* from a version before 0.10.0 */
-        content = PB_PEER_FRAME_TIMEOUT_NOW;
-    }
-    if (frame->kind == PEER_OVERVIEW_ASK && !content) { /* from a version before 0.9.0 */
-        content = PB_PEER_FRAME_OVERVIEW_ASK;
-    }
     if (rc != WIRE_END || frame->kind == PEER_NONE ||
         content != peer_contents[frame->kind].number || frame->header.from == 0 ||
         frame->term > LIMIT_PEER_NUMBER) {

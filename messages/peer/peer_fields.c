@@ -34,7 +34,6 @@ static const peer_field_t append_ack_fields[] = {
     {PB_PEER_APPEND_ACK_HINT_INDEX, NUMBER, AT(append_ack.hint_index)},
     {PB_PEER_APPEND_ACK_HINT_TERM, NUMBER, AT(append_ack.hint_term)},
     {PB_PEER_APPEND_ACK_ROUND, NUMBER, AT(append_ack.round)},
-    {PB_PEER_APPEND_ACK_WATCHED, FLAG, AT(append_ack.is_watched)},
     {PB_PEER_APPEND_ACK_CLOCK_MS, NUMBER, AT(append_ack.clock_ms)},
     {PB_PEER_APPEND_ACK_REPAIR_ABOVE, NUMBER, AT(append_ack.repair_above)},
     {PB_PEER_APPEND_ACK_PRIORITY_PLUS_ONE, NUMBER, AT(append_ack.condition.priority.plus_one)},
@@ -58,7 +57,6 @@ static const peer_field_t append_ack_fields[] = {
 static const peer_field_t heartbeat_fields[] = {
     {PB_PEER_HEARTBEAT_COMMIT, NUMBER, AT(heartbeat.commit)},
     {PB_PEER_HEARTBEAT_ROUND, NUMBER, AT(heartbeat.round)},
-    {PB_PEER_HEARTBEAT_WATCHED, FLAG, AT(heartbeat.is_watched)},
     {PB_PEER_HEARTBEAT_CLOCK_MS, NUMBER, AT(heartbeat.clock_ms)},
     {PB_PEER_HEARTBEAT_REPAIR_ABOVE, NUMBER, AT(heartbeat.repair_above)},
     {PB_PEER_HEARTBEAT_PRIORITY_PLUS_ONE, NUMBER, AT(heartbeat.condition.priority.plus_one)},

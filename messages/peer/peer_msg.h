@@ -44,8 +44,8 @@
     X(HASH,        KEEPER,     12) /* hash: what is the sum of your keys at this revision? */ \
     X(HASHED,      KEEPER,     12) /* hash: that, or why not */ \
     X(REPORTS,     LEASE,      12) /* reports: what holders of leases have said here */ \
-    X(OVERVIEW_ASK, MAINTENANCE,    12) /* overview: requests a report */ \
-    X(OVERVIEW,    MAINTENANCE,     12) /* overview: the report */ \
+    X(OVERVIEW_ASK, MAINTENANCE, 12) /* overview: requests a report */ \
+    X(OVERVIEW,    MAINTENANCE, 12) /* overview: the report */ \
     X(JOIN,        PEER,        0) /* join: a quoral.JoinRequest, from a process that need not be a member */ \
     X(JOIN_REPLY,  PEER,       12) /* join: a quoral.JoinReply, sent on the connection of the request */
 /* clang-format on */
@@ -76,7 +76,7 @@ typedef struct {
 typedef struct {
     uint64_t sync_ms, apply_ms;
 } peer_latency_t;
-/* What a follower reports about itself in every acknowledgment. All zero from versions before 0.10.0. */
+/* What a follower reports about itself in every acknowledgment. */
 typedef struct {
     leader_priority_t priority;
     peer_latency_t latency;
@@ -85,17 +85,17 @@ typedef struct {
     bool wants_unready;          /* it asks for permission to fail its readiness check */
     bool is_unready;             /* it has that permission, perhaps from an earlier leader */
     uint64_t unreachable_voters; /* how many do not answer its PINGs; set by the peer actor */
-    uint64_t applied, sent_us;   /* its applied index and monotonic clock, from version 0.20.0 on */
-    bool may_forward;            /* it has open forwards or may send more, from version 0.21.0 on */
+    uint64_t applied, sent_us;   /* its applied index and monotonic clock */
+    bool may_forward;            /* it has open forwards or may send more */
     uint64_t space;              /* space_state_t */
 } peer_condition_t;
-/* What a follower needs to tell whether it is behind. All zero from versions before 0.20.0. */
+/* What a follower needs to tell whether it is behind. */
 typedef struct {
     uint64_t applied;      /* the index that a majority has applied; 0 = unknown */
     uint64_t allowance_us; /* how long the majority has recently needed for an entry */
     uint64_t echo_us;      /* the follower's newest `sent_us` */
 } peer_majority_t;
-/* Memory budgets. 0 = unknown, as from versions before 0.14.0. */
+/* Memory budgets. 0 = unknown. */
 typedef struct {
     uint64_t own_bytes;
     uint64_t smallest_bytes; /* of the members that vote or may be promoted */
@@ -114,7 +114,6 @@ typedef struct {
         index; /* ok: the log matches the leader's up to here, durably; else: prev_index refused */
     uint64_t hint_index, hint_term; /* not ok: the last place where the logs may agree */
     uint64_t round;
-    bool is_watched;   /* always set, or leaders before 0.23.0 would delay the commit index */
     uint64_t clock_ms; /* the sender's, since 1970; 0 = not known */
     uint64_t
         repair_above; /* it is being repaired: it needs a store above this index; 0 = it is not */
@@ -125,7 +124,6 @@ typedef struct {
 typedef struct {
     uint64_t commit; /* HEARTBEAT: min(the leader's commit, the follower's match) */
     uint64_t round;
-    bool is_watched;       /* HB_ACK: as in an acknowledgement of appends */
     uint64_t clock_ms;     /* HEARTBEAT: the time that the members agree on; HB_ACK: the sender's */
     uint64_t repair_above; /* HB_ACK: as in an acknowledgement of appends */
     peer_condition_t condition; /* HB_ACK */
@@ -190,7 +188,7 @@ typedef struct {
 typedef struct {
     uint64_t sent_us; /* by the asker's clock */
     bytes_t *urls;    /* PING: where the sender listens, if it is not known yet; NUL between them */
-    bytes_t *claim;   /* PING: an encoded quoral.PeerClaim, or NULL from an earlier version */
+    bytes_t *claim;   /* PING: an encoded quoral.PeerClaim */
     uint64_t backup_epoch; /* PING: actors/runtime/continuous_backup.h */
 } peer_ping_t;
 /* The cluster id is the frame's. Also told, unasked, to a member that was removed: it may not know. */
@@ -213,7 +211,7 @@ typedef struct {
 typedef struct {
     uint64_t id; /* of the question; grows per sender incarnation */
     /* The sender's applied index. A member that has applied less than the requester may not know of the last repair,
-     * so it does not hash yet. 0 in responses from versions before 0.7.0. */
+     * so it does not hash yet. */
     uint64_t index;
     int64_t revision;    /* requested; a member that does not have it hashes `current` instead */
     int64_t current;     /* HASHED: the sender's revision at `index` */
@@ -235,10 +233,10 @@ typedef struct {
 typedef struct {
     bool is_load;       /* about the member's load instead of its status */
     bytes_t *text;      /* OVERVIEW: fields of quoral.MemberOverview, or a load or usage report */
-    bool supports_load; /* OVERVIEW: false from versions before 0.9.0, which ignore is_load */
+    bool supports_load; /* OVERVIEW: always set, because 0.24.0 reads it */
     uint64_t auth_revision; /* OVERVIEW with is_load: 0 = authentication is disabled */
     bool is_usage;          /* about the usage of credentials instead of the member's status */
-    bool supports_usage;    /* OVERVIEW: false from versions before 0.19.0, which ignore is_usage */
+    bool supports_usage;    /* OVERVIEW: likewise */
 } peer_overview_t;
 
 typedef struct {

@@ -11,7 +11,7 @@
 
 /* A member reports this in its acknowledgments. */
 typedef enum {
-    SPACE_UNKNOWN,        /* its version is before 0.21.0 */
+    SPACE_UNKNOWN,        /* it has not measured its disk yet */
     SPACE_AMPLE,          /* all states below have a full disk */
     SPACE_RECLAIMING,     /* writes wait briefly until it has reclaimed space */
     SPACE_BORROWING,      /* it stores and applies entries out of its reserve */
@@ -22,7 +22,7 @@ typedef enum {
 
 /* How much the cluster depends on a member, as the leader sees it. */
 typedef enum {
-    NEED_ALWAYS,    /* it must not pause: it is a replica, or some member is before 0.21.0 */
+    NEED_ALWAYS,    /* it must not pause: it is a replica, or the only voter */
     NEED_UNDECIDED, /* the leader is new, so the previous leader's decision stands */
     NEED_NONE,      /* without it, a majority is running and has space */
     NEED_SPACE,     /* without it, a majority stores entries, but no majority has space */
@@ -38,7 +38,7 @@ typedef struct {
 
 /* Stands for an unknown `missing_bytes`. It fits on no full disk. */
 #define SPACE_MISSING_UNKNOWN (1ull << 40)
-/* Stands for entries that the leader cannot send, so that the follower needs a snapshot. From version 0.22.0 on. */
+/* Stands for entries that the leader cannot send, so that the follower needs a snapshot. */
 #define SPACE_MISSING_SNAPSHOT (1ull << 50)
 
 static inline bool space_is_full(uint64_t state)

@@ -244,7 +244,6 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
                                                 .hint_index = number(prng),
                                                 .hint_term = number(prng),
                                                 .round = number(prng),
-                                                .is_watched = coin(prng),
                                                 .clock_ms = number(prng),
                                                 .repair_above = number(prng)};
         msg->u.append_ack.condition = condition(prng);
@@ -255,7 +254,6 @@ static void fill_replication(peer_msg_t *msg, prng_t *prng)
     case PEER_HB_ACK:
         msg->u.heartbeat = (peer_heartbeat_t){.commit = number(prng),
                                               .round = number(prng),
-                                              .is_watched = coin(prng),
                                               .clock_ms = number(prng),
                                               .repair_above = number(prng)};
         msg->u.heartbeat.condition = condition(prng);
@@ -499,7 +497,6 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         content->append_ack.hint_term = msg->u.append_ack.hint_term;
         content->append_ack.round = msg->u.append_ack.round;
         COPY_COMMITTED(content->append_ack, msg->u.append_ack);
-        content->append_ack.watched = msg->u.append_ack.is_watched;
         content->append_ack.clock_ms = msg->u.append_ack.clock_ms;
         content->append_ack.repair_above = msg->u.append_ack.repair_above;
         COPY_CONDITION(content->append_ack, msg->u.append_ack.condition);
@@ -511,7 +508,6 @@ static void lend_replication(Quoral__PeerFrame *frame, content_t *content, const
         USE(frame, content, heartbeat, HEARTBEAT, quoral__peer_heartbeat__init);
         content->heartbeat.commit = msg->u.heartbeat.commit;
         content->heartbeat.round = msg->u.heartbeat.round;
-        content->heartbeat.watched = msg->u.heartbeat.is_watched;
         content->heartbeat.clock_ms = msg->u.heartbeat.clock_ms;
         content->heartbeat.repair_above = msg->u.heartbeat.repair_above;
         COPY_CONDITION(content->heartbeat, msg->u.heartbeat.condition);

@@ -135,14 +135,10 @@ static bool is_repair_open(const votes_t *tally)
     return false;
 }
 
-/* An older version does not report its position. Its hash counts as a vote, but it may have revisions that the others
- * lack, so the check of that member is incomplete. */
 static bool is_complete(const votes_t *tally)
 {
     for (size_t i = 0; i < tally->count; i++) {
-        const agreement_answer_t *answer = &tally->answers[i];
-        if (agreement_relate(answer, tally->best) != RELATION_EQUAL ||
-            answer->position.index == 0) {
+        if (agreement_relate(&tally->answers[i], tally->best) != RELATION_EQUAL) {
             return false;
         }
     }

@@ -14,7 +14,7 @@ enum { AGREEMENT_RULE = 1, AGREEMENT_RULE_BITS = 16 };
 
 /* A store's revisions after it has applied the log up to `index`. */
 typedef struct {
-    uint64_t index; /* 0 = unknown: versions before 0.7.0 do not report it */
+    uint64_t index; /* 0 = unknown */
     int64_t revision, compacted;
 } agreement_position_t;
 

@@ -264,9 +264,7 @@ static void record_response(agreement_answer_t *answer, const peer_hash_t *hash)
     answer->is_in_repair = hash->is_in_repair;
     answer->rule = hash->error ? 0 : hash->rule;
     answer->hash = hash->hash;
-    answer->revision =
-        hash->index ? agreement_hashed_revision(hash->revision, hash->current, hash->compacted)
-                    : hash->revision;
+    answer->revision = agreement_hashed_revision(hash->revision, hash->current, hash->compacted);
     answer->compacted = hash->compacted;
     answer->restore_id = hash->restore_id;
     answer->position = (agreement_position_t){
@@ -274,7 +272,7 @@ static void record_response(agreement_answer_t *answer, const peer_hash_t *hash)
 }
 
 /* Handles a member that has not applied enough yet. It is asked again, and the check waits as long as it makes
- * progress. Older versions do not report their progress. */
+ * progress. */
 static void record_lagging(keeper_t *self, agreement_answer_t *answer, const peer_hash_t *hash,
                            uint64_t now_us)
 {

@@ -2,9 +2,10 @@
  * it counts; here it is only built, checked and handed over.
  *
  * SNAP_RECEIVED means: everything has come, as many rows and with the checksum that the sender says; the
- * store's own head and members are what was announced; the applier will be able to open it; deleted rows that
- * had come back at the sender (store/migrate/legacy_repair.h) are deleted again; and it is flushed, so that the log may
- * tell of it. While the store cannot begin to flush, it is not said. */
+ * store's own head and members are what was announced; the applier will be able to open it; and it is flushed, so
+ * that the log may tell of it. While the store cannot begin to flush, it is not said.
+ *
+ * A snapshot may have any feature level. Its sender has repaired what version 0.1.0 left (store/migrate/migration.h). */
 #include <stdlib.h>
 
 #include "actors/support/keeper/keeper_state.h"
@@ -44,7 +45,6 @@ static void forget(receive_t *self)
 {
     differ_end(self);
     snapshot_writer_destroy(&self->writer);
-    legacy_repair_destroy(&self->mend);
     bytes_unref(&self->configuration);
     shared_unref(&self->store);
     *self = (receive_t){.done_id = self->done_id,
@@ -56,7 +56,6 @@ static void give_up(keeper_t *self)
 {
     receive_t *receive = &self->receive;
     snapshot_writer_destroy(&receive->writer);
-    legacy_repair_destroy(&receive->mend);
     differ_end(receive);
     if (receive->state != RECEIVE_NOTHING && receive->state != RECEIVE_INSTALLING) {
         snapshot_metrics_failed(&keeper_counts(self, receive->member)->received);
@@ -141,7 +140,7 @@ void receive_on_take(keeper_t *self, const msg_snap_t *take, uint64_t now_us, ou
     }
     bool fits = bytes_len(take->configuration) > 0 &&
                 bytes_len(take->configuration) <= LIMIT_WAL_CONFIGURATION_BYTES;
-    bool is_complete = receive->state == RECEIVE_MENDING || receive->state == RECEIVE_DIFFERING ||
+    bool is_complete = receive->state == RECEIVE_COMPLETE || receive->state == RECEIVE_DIFFERING ||
                        receive->state == RECEIVE_INSTALLING;
     bool has_room = is_same || (now_us >= receive->refuse_until_us &&
                                 (!self->is_in_repair || differ_has_disk_space(self, out)));
@@ -184,16 +183,6 @@ static bool is_sound(receive_t *self)
     mvcc_destroy(&mvcc);
     free(error);
     return opens;
-}
-
-/* 0 or < 0. Where there is a feature level, all members have put right what the first version left them: to look again
- * would only keep the sender waiting. */
-static int begin_mending(receive_t *self)
-{
-    kv_t *kv = shared_object(self->store);
-    mvcc_head_t head;
-    int rc = mvcc_head(kv_latest(kv), &head);
-    return rc || head.level > 0 ? rc : legacy_repair_new(&self->mend, kv, NULL, NULL);
 }
 
 static void hand_over(keeper_t *self, outbox_t *out)
@@ -276,31 +265,18 @@ static void complete(keeper_t *self, const peer_snap_chunk_t *last, outbox_t *ou
     bool is_whole = snapshot_writer_rows(receive->writer) == last->row_count &&
                     snapshot_writer_checksum(receive->writer) == last->checksum;
     snapshot_writer_destroy(&receive->writer);
-    if (!is_whole || !is_sound(receive) || begin_mending(receive) != 0) {
+    if (!is_whole || !is_sound(receive)) {
         reject(self, "a received snapshot is incomplete or does not match its checksum or metadata",
                out);
         return;
     }
-    receive->state = RECEIVE_MENDING;
+    receive->state = RECEIVE_COMPLETE;
     receive->ack_due = true;
 }
 
-static void say_mended(const receive_t *self, outbox_t *out)
-{
-    const legacy_repair_result_t *found = self->mend ? legacy_repair_result(self->mend) : NULL;
-    if (found && found->live + found->others + found->unverified > 0) {
-        outbox_log(
-            out, LEVEL_WARN, "a received snapshot contained deleted rows that had reappeared",
-            LOG_FIELDS(log_u64("returned-keys", found->live), log_u64("other-rows", found->others),
-                       log_u64("doubtful-keys", found->unverified)));
-    }
-}
-
-static void mended(keeper_t *self, uint64_t now_us, outbox_t *out)
+static void examine(keeper_t *self, uint64_t now_us, outbox_t *out)
 {
     receive_t *receive = &self->receive;
-    say_mended(receive, out);
-    legacy_repair_destroy(&receive->mend);
     /* The snapshot replaces the WAL too, so the only copy of a lost write must be flushed first. */
     bool has_lost_write = !self->is_in_repair && differ_finds_lost_write(self, out);
     int rc = has_lost_write ? kv_flush(shared_object(self->store)) : 0;
@@ -313,26 +289,6 @@ static void mended(keeper_t *self, uint64_t now_us, outbox_t *out)
         differ_begin(self, now_us);
     } else {
         keep(self, now_us, out);
-    }
-}
-
-static void check_rows(keeper_t *self, uint64_t now_us, outbox_t *out)
-{
-    receive_t *receive = &self->receive;
-    if (receive->state == RECEIVE_DIFFERING) {
-        if (differ_work(self, now_us, out) == 0) {
-            keep(self, now_us, out);
-        }
-        return;
-    }
-    int rc = receive->mend ? legacy_repair_step(receive->mend, LIMIT_HASH_SLICE_ROWS) : 0;
-    if (rc == KV_ECORRUPT) {
-        reject(self, "a received snapshot contains invalid data", out);
-    } else if (rc < 0) {
-        keeper_fail(self, out, "cannot repair a received snapshot", shared_object(receive->store),
-                    NULL);
-    } else if (rc == 0) {
-        mended(self, now_us, out);
     }
 }
 
@@ -433,7 +389,7 @@ void receive_on_chunk(keeper_t *self, msg_peer_t *peer, uint64_t now_us, outbox_
 
 bool receive_can_work(const keeper_t *self)
 {
-    return self->chunks.count > 0 || self->receive.state == RECEIVE_MENDING ||
+    return self->chunks.count > 0 || self->receive.state == RECEIVE_COMPLETE ||
            self->receive.state == RECEIVE_DIFFERING;
 }
 
@@ -441,8 +397,10 @@ void receive_work(keeper_t *self, uint64_t now_us, outbox_t *out)
 {
     if (self->chunks.count > 0) {
         answer_oldest_chunk(self, now_us, out);
-    } else {
-        check_rows(self, now_us, out);
+    } else if (self->receive.state == RECEIVE_COMPLETE) {
+        examine(self, now_us, out);
+    } else if (differ_work(self, now_us, out) == 0) {
+        keep(self, now_us, out);
     }
 }
 

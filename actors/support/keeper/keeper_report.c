@@ -16,12 +16,11 @@
 static const char *why_not_compared(const compare_t *compare, const agreement_answer_t *answer)
 {
     const agreement_answer_t *own = &compare->answers[0];
-    agreement_relation_t relation = agreement_relate(answer, own);
-    if (relation == RELATION_DIFFERENT || (relation == RELATION_EQUAL && answer->position.index)) {
+    if (agreement_relate(answer, own) != RELATION_UNKNOWN) {
         return NULL;
     }
     if (!compare->is_supported) {
-        return "a member runs an older version that does not support the check";
+        return "the cluster's feature level has not risen yet";
     }
     if (!own->has_response || own->is_in_repair) {
         return "this member could not hash its own store";
@@ -31,9 +30,6 @@ static const char *why_not_compared(const compare_t *compare, const agreement_an
     }
     if (answer->is_in_repair) {
         return "it is being repaired";
-    }
-    if (answer->position.index == 0) {
-        return "it runs an older version that does not report its revision";
     }
     return answer->rule != own->rule ? "it runs a version with a different hash function"
                                      : "a compaction was applied during the check";

@@ -7,7 +7,6 @@
 #include "messages/limits.h"
 #include "store/mvcc/maintenance/difference.h"
 #include "store/etcd/export.h"
-#include "store/migrate/legacy_repair.h"
 #include "store/mvcc/mvcc_read.h"
 #include "store/mvcc/maintenance/snapshot_stream.h"
 
@@ -62,7 +61,7 @@ typedef struct {
 typedef enum {
     RECEIVE_NOTHING,
     RECEIVE_CHUNKS,
-    RECEIVE_MENDING,   /* complete; deleted rows that came back at the sender are deleted again */
+    RECEIVE_COMPLETE,  /* the last chunk is acknowledged before the slow steps below begin */
     RECEIVE_DIFFERING, /* it replaces a store that differs, and is compared with that */
     RECEIVE_SEALING,   /* complete, and the store could not be flushed yet */
     RECEIVE_INSTALLING /* complete and handed over; done with RESTORED, or ended by SNAP_DROP */
@@ -76,7 +75,6 @@ typedef struct {
     shared_t *store;
     uint64_t latest_ms;        /* nothing in the store has a later time */
     snapshot_writer_t *writer; /* RECEIVE_CHUNKS */
-    legacy_repair_t *mend;     /* RECEIVE_MENDING */
     /* RECEIVE_DIFFERING */
     keeper_view_t own;
     kv_snapshot_t *received;

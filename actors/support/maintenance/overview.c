@@ -129,12 +129,6 @@ void maintenance_on_peer(maintenance_t *self, msg_peer_t *peer, uint64_t now_us,
         return;
     }
     store_report(&from->status, text, now_us);
-    if (!content->supports_usage) { /* versions before 0.19.0 reply with their status instead */
-        store_report(&from->usage, NULL, now_us);
-    }
-    if (!content->supports_load) { /* versions before 0.9.0 always reply with their status */
-        store_report(&from->load, NULL, now_us);
-    }
 }
 
 /* ---- client requests ---- */
@@ -182,7 +176,6 @@ static void answer(maintenance_t *self, overview_request_t *request, uint64_t no
              * them the current keys of the other members. */
             item->is_withheld = report->auth_revision > request->asked.auth_revision;
             item->text = item->is_withheld ? NULL : bytes_ref(report->text);
-            item->is_too_old = (is_top || request->asked.is_usage) && !report->text;
         }
     }
     msg_t *msg = msg_new(MSG_OVERVIEW);

@@ -50,8 +50,7 @@ void api_credential_list_read(api_t *self, call_t *call)
 static void append_missing(const api_t *self, const Quoral__ConfigurationMember *member,
                            const overview_item_t *item, buf_t *out)
 {
-    const char *reason = item->is_too_old ? "it runs a version before 0.19.0"
-                         : item->text     ? "its report is malformed"
+    const char *reason = item->text ? "its report is malformed"
                          : api_reaches(self, member->id, UINT64_MAX)
                              ? "it did not respond within two seconds"
                              : "it cannot be reached";

@@ -74,9 +74,6 @@ overview_item_t api_overview_item(const msg_overview_t *overview, uint64_t membe
 static slice_t why_missing(const api_t *self, const Quoral__ConfigurationMember *member,
                            const overview_item_t *item)
 {
-    if (item->is_too_old) {
-        return slice_str("it runs a version before 0.9.0, which does not report its load");
-    }
     if (item->is_withheld) {
         return slice_str(
             "it and this member have not yet applied the same changes to users and roles");

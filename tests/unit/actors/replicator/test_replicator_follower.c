@@ -412,26 +412,6 @@ TEST(another_entry_where_the_log_begins_is_dropped)
     expect_nonsense(repl, 5);
 }
 
-TEST(every_answer_asks_an_older_leader_not_to_delay_the_commit_index)
-{
-    repl_t *repl = follower_of(2, NULL, 0);
-    repl_hear_heartbeat(repl, 2, 2, 0, 0);
-    msg_t *msg = repl_expect_peer(repl, 2, PEER_HB_ACK);
-    assert_true(msg->u.peer.content->u.heartbeat.is_watched);
-    msg_free(&msg);
-    repl_hear_append(repl, 2, 2, 5, 2, NULL, 0);
-    msg = repl_expect_peer(repl, 2, PEER_APPEND_ACK);
-    assert_false(msg->u.peer.content->u.append_ack.ok);
-    assert_true(msg->u.peer.content->u.append_ack.is_watched);
-    msg_free(&msg);
-    repl_hear_append(repl, 2, 2, 0, 0, TERMS(2), 0);
-    repl_durable(repl, 0);
-    msg = repl_expect_peer(repl, 2, PEER_APPEND_ACK);
-    assert_true(msg->u.peer.content->u.append_ack.is_watched);
-    msg_free(&msg);
-    repl_destroy(&repl);
-}
-
 static uint64_t take_committed(repl_t *repl)
 {
     msg_t *msg = repl_expect(repl, ACTOR_APPLIER, MSG_COMMITTED);

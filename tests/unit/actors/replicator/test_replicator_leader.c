@@ -645,24 +645,19 @@ TEST(the_end_of_leadership_fails_reads)
     repl_destroy(&repl);
 }
 
-TEST(a_follower_that_refuses_what_it_has_acknowledged_is_probed_once_per_heartbeat_and_reported)
+TEST(a_follower_that_refuses_what_it_has_acknowledged_is_probed_once_per_heartbeat)
 {
     repl_t *repl = followed_leader(3);
     repl->incarnation++;
     repl_hear_heartbeat_ack(repl, 2, 2, 0);
     repl_flush(repl);
-    size_t warnings = 0;
     for (int tick = 0; tick < 50; tick++) {
         assert_int_equal(expect_append(repl, 2).prev_index, 2);
         repl_clear(repl);
         repl_hear_refusal(repl, 2, 2, 2, 1, 1);
         repl_flush(repl);
         repl_expect_no_peer(repl, 2, PEER_APPEND);
-        for (const outbox_line_t *line; (line = outbox_next_line(repl->core.outbox));) {
-            warnings += strstr(line->text, "no longer has entries") != NULL;
-        }
         repl_advance(repl, REPL_HEARTBEAT_US);
     }
-    assert_int_equal(warnings, 1);
     repl_destroy(&repl);
 }

@@ -99,17 +99,6 @@ TEST(positions_that_no_log_can_produce_are_divergence)
     }
 }
 
-/* It could have further revisions, which the hash at the requested revision does not show. */
-TEST(an_older_version_votes_but_is_not_reported_as_equal)
-{
-    agreement_answer_t answers[3];
-    fill(answers, (const uint64_t[]){7, 7, 7}, 3);
-    answers[1].position.index = 0;
-    expect(answers, 3, AGREEMENT_INCOMPLETE, 0);
-    answers[2].hash = 8;
-    expect(answers, 3, AGREEMENT_DIFFERS, 3);
-}
-
 /* The hashes are equal, as they are when two snapshots differ only in their leases or users. */
 TEST(different_restore_ids_are_divergence_and_a_missing_one_is_not)
 {

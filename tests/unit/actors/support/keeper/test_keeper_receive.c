@@ -20,31 +20,15 @@ typedef struct {
     peer_snap_meta_t meta;
 } script_t;
 
-/* The key of a lease that is gone was deleted with it, and is back. */
-static const slice_t returned = {.data = (const uint8_t *)"A\0\0\0\0\0\0\0\7gone", .len = 13};
-
-static void write_row(keeper_member_t *self, slice_t key, slice_t value)
-{
-    kv_batch_t *batch = kv_batch_new(keeper_member_kv(self));
-    kv_batch_put(batch, key, value);
-    assert_int_equal(kv_write(keeper_member_kv(self), batch), 0);
-    kv_batch_destroy(&batch);
-}
-
-/* What a sender would send of a store with some keys. */
-static void script_init_level(script_t *self, uint64_t keys, uint64_t level)
+/* What a sender would send of a store with some keys, at feature level 0. */
+static void script_init(script_t *self, uint64_t keys)
 {
     *self = (script_t){0};
     keeper_member_t sender;
     keeper_member_init(&sender, SENDER);
     keeper_member_fill(&sender, keys, 1000);
-    write_row(&sender, returned, slice("", 0));
     mvcc_head_t head = keeper_head(sender.store);
-    buf_t value = {0};
-    head.level = level;
-    mvcc_head_write(&head, &value);
-    write_row(&sender, slice_str("Mhead"), buf_slice(&value));
-    buf_deinit(&value);
+    assert_int_equal(head.level, 0);
     self->meta = (peer_snap_meta_t){.index = head.applied_index,
                                     .log_term = head.term,
                                     .configuration = bytes_new("three members", 13)};
@@ -60,11 +44,6 @@ static void script_init_level(script_t *self, uint64_t keys, uint64_t level)
     snapshot_reader_destroy(&reader);
     keeper_member_deinit(&sender);
     assert_true(self->count > 3);
-}
-
-static void script_init(script_t *self, uint64_t keys)
-{
-    script_init_level(self, keys, 0);
 }
 
 static void script_deinit(script_t *self)
@@ -193,31 +172,9 @@ TEST(chunks_are_taken_in_order)
     give(&receiver, &script, script.count - 1);
     expect_ack(&receiver, script.count, false);
     msg_t *received = expect_received(&receiver);
-    kv_value_t value = {0};
-    assert_int_equal(kv_get(kv_latest(shared_object(received->u.snap.store)), returned, &value),
-                     KV_ABSENT);
     give(&receiver, &script, script.count - 1); /* the acknowledgement was lost */
     expect_ack(&receiver, script.count, false); /* not done: it is not installed yet */
     keeper_expect_silence(&receiver);
-    msg_free(&received);
-    keeper_member_deinit(&receiver);
-    script_deinit(&script);
-}
-
-/* Its sender has put its store right at its first start. */
-TEST(what_has_a_feature_level_is_not_looked_through)
-{
-    script_t script;
-    keeper_member_t receiver;
-    kv_value_t value = {0};
-    script_init_level(&script, 1000, 1);
-    start_receiving(&receiver, &script);
-    give_most(&receiver, &script);
-    give(&receiver, &script, script.count - 1);
-    expect_ack(&receiver, script.count, false);
-    msg_t *received = expect_received(&receiver);
-    assert_int_equal(kv_get(kv_latest(shared_object(received->u.snap.store)), returned, &value), 0);
-    kv_value_deinit(&value);
     msg_free(&received);
     keeper_member_deinit(&receiver);
     script_deinit(&script);

@@ -186,19 +186,13 @@ TEST(the_load_of_all_members_is_added)
     assert_int_equal(own_top(rig, 10)->total->requests, 3);
 }
 
-TEST(idle_old_and_silent_members_are_told_apart)
+TEST(idle_and_silent_members_are_told_apart)
 {
     rig_t *rig = *state;
     ask_both(rig);
     from_peer(rig, PEER_OVERVIEW, (peer_overview_t){.is_load = true, .supports_load = true});
     expect_response(rig);
-    assert_true(rig->other.text && !rig->other.is_too_old);
-
-    rig->test.now_us += 2 * SECOND;
-    ask_both(rig);
-    from_peer(rig, PEER_OVERVIEW, (peer_overview_t){.text = bytes_new("x", 1)});
-    expect_response(rig);
-    assert_true(!rig->other.text && rig->other.is_too_old);
+    assert_true(rig->other.text);
 
     rig->test.now_us += 2 * SECOND;
     ask_both(rig);
@@ -208,7 +202,7 @@ TEST(idle_old_and_silent_members_are_told_apart)
     rig->test.now_us += 2 * SECOND;
     core_test_flush(&rig->test);
     expect_response(rig);
-    assert_true(!rig->other.text && !rig->other.is_too_old);
+    assert_true(!rig->other.text);
 }
 
 TEST(a_member_that_has_missed_a_change_of_users_shows_no_load_of_the_others)
