@@ -12,22 +12,17 @@
  * is applied by its rules until a leader has raised the level through the log. */
 #define LEVEL_FLOOR 12
 
-/* What begins with a level. */
+/* What begins with a level. Those up to the floor are here because logs and stores of lower levels are still read. */
 #define LEVEL_RECORD_LOG                                                                           \
     2 /* the store keeps each record once, in the row of its log: docs/internals/data_directory.md */
 #define LEVEL_REVISION_TIME 2 /* leaders say the time of each entry: docs/internals/consensus.md */
 #define LEVEL_REPAIR        2 /* members compare their stores, and the log says whose is replaced */
 #define LEVEL_ALARMS        2 /* alarms, and with them quotas */
-#define LEVEL_RESTORE       3 /* keys are put back as they were, in one entry of the log */
 #define LEVEL_ETCD_FILES    3 /* hashes of the store are etcd's; it may hold users and roles */
-#define LEVEL_RESTORE_KEYS  4 /* the same, whatever else has changed under their prefix */
-#define LEVEL_USERS         4 /* users and roles change, and are enforced */
 #define LEVEL_REMOVALS      5 /* the store says why a key has gone */
 #define LEVEL_ENTRY_PARTS   6 /* all members can resume a partly written entry: mvcc_parts.c */
 #define LEVEL_CHECKPOINTS   7 /* the remaining TTL of leases: actors/lease/lease_checkpoints.c */
-#define LEVEL_JOIN          8 /* the leader manages the members that run with --join */
 #define LEVEL_COMPRESSION   9 /* the store compresses large values: mvcc_compression.h */
-#define LEVEL_CREDENTIALS   10 /* users have credentials: docs/internals/design.md */
 #define LEVEL_HISTORY       11 /* configurations have a history ID: docs/internals/consensus.md */
 #define LEVEL_CREATION_TIME 12 /* the store records when a credential was created */
 #define LEVEL_CLOCK_ERAS    12 /* timestamps can step back: messages/raft_log/entry_time.h */

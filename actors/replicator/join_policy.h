@@ -27,7 +27,6 @@ typedef struct {
     bool uses_join;       /* the leader runs with --join */
     size_t founder_count; /* in its --join */
     bool is_open;         /* and with --allow-open-join */
-    bool has_level;       /* the cluster has reached LEVEL_JOIN */
     bool is_auth_known;   /* the leader has applied all entries of earlier terms */
     bool has_auth;        /* authentication is enabled */
 } policy_view_t;

@@ -266,11 +266,6 @@ policy_decision_t policy_decide(const policy_view_t *view, const application_t *
         return wait_because(xstrdup("the cluster does not use --join yet; restart its members with "
                                     "--join, one at a time"));
     }
-    if (configuration->voters == 0 && !view->has_level) {
-        return wait_because(xstrdup("--join takes effect once all members are running version "
-                                    "0.10.0 or later; upgrade or start the others, and run `member "
-                                    "remove` for any that has lost its data"));
-    }
     size_t position = position_of(view, application->member->id);
     return position < configuration->n_members ? decide_on_member(view, position, application)
                                                : decide_on_newcomer(view, application);

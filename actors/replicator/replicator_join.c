@@ -132,7 +132,6 @@ static policy_view_t observe(replicator_t *self)
                            .uses_join = self->cfg.uses_join,
                            .founder_count = self->cfg.founder_count,
                            .is_open = self->cfg.is_open_join,
-                           .has_level = self->level >= LEVEL_JOIN,
                            .is_auth_known = self->applied >= self->lead_first,
                            .has_auth = self->has_auth};
 }

@@ -2,7 +2,6 @@
 
 #include "base/wire.h"
 #include "messages/field_numbers.h"
-#include "messages/version.h"
 
 static uint64_t level_in(slice_t request)
 {
@@ -14,32 +13,6 @@ static uint64_t level_in(slice_t request)
     return level;
 }
 
-/* Returns the feature level that introduced an operation, or 0 if the first version already had it. */
-static uint64_t level_of(uint32_t operation)
-{
-    static const struct {
-        uint32_t operation;
-        uint64_t level;
-    } levels[] = {{OP_REPAIR, LEVEL_REPAIR},
-                  {OP_ALARM, LEVEL_ALARMS},
-                  {OP_RESTORE, LEVEL_RESTORE},
-                  {OP_RESTORE_KEYS, LEVEL_RESTORE_KEYS},
-                  {OP_LEASE_CHECKPOINT, LEVEL_CHECKPOINTS},
-                  {OP_SECURE, LEVEL_CREDENTIALS},
-                  {OP_CREDENTIAL_ADD, LEVEL_CREDENTIALS},
-                  {OP_CREDENTIAL_REVOKE, LEVEL_CREDENTIALS},
-                  {OP_MIGRATE, LEVEL_MIGRATION}};
-    if (operation >= OP_AUTH_ENABLE && operation <= OP_ROLE_REVOKE_PERMISSION) {
-        return LEVEL_USERS;
-    }
-    for (size_t i = 0; i < sizeof levels / sizeof *levels; i++) {
-        if (levels[i].operation == operation) {
-            return levels[i].level;
-        }
-    }
-    return 0;
-}
-
 uint64_t operation_level(slice_t payload)
 {
     wire_field_t field;
@@ -48,7 +21,7 @@ uint64_t operation_level(slice_t payload)
         case OP_ID:
         case OP_HEADER: break; /* part of the envelope */
         case OP_FEATURE_LEVEL_SET: return level_in(field.data);
-        default: return level_of(field.number);
+        default: return 0;
         }
     }
     return 0;

@@ -63,9 +63,9 @@ enum {
     OP_CHECKPOINT_AS_OF = 19000 /* our own: the log index that the leader had applied */
 };
 
-/* The feature level that a process needs to apply an entry with this payload, an encoded InternalRaftRequest. A new
- * operation gets its level here: then no process below it is ever sent such an entry, and who proposes it asks first
- * whether that level is in force (actors/gateway/api/core/core.h). */
+/* The feature level that a process needs to apply an entry with this payload, an encoded InternalRaftRequest; 0 if
+ * every process that may be a member can. A new operation gets its level here: then no process below it is ever sent
+ * such an entry, and who proposes it asks first whether that level is in force (actors/gateway/api/core/core.h). */
 uint64_t operation_level(slice_t payload);
 /* Returns true if the operation can change keys, leases or history. OP_MIGRATE does not count. */
 bool operation_changes_keys(uint32_t op);

@@ -9,7 +9,7 @@ typedef struct {
     /* precondition: no key under the prefix has changed after this revision */
     int64_t unchanged_since;
     bool only_changes;     /* the precondition applies only to the keys being changed */
-    bool has_only_changes; /* the field only_changes is present, which needs feature level 4 */
+    bool has_only_changes; /* the field only_changes is present */
     slice_t rest;          /* the changes, for restore_request_next */
     size_t count;          /* number of changes */
     uint64_t bytes;        /* total size of the keys and values to put */

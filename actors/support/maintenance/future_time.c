@@ -1,25 +1,17 @@
 /* Reports when the latest write is dated in this member's future: either its clock is behind, or the cluster's clocks
- * have been ahead. The leader's next entry corrects the latter (replicator_time.c), but only from LEVEL_CLOCK_ERAS on,
- * and only once a quorum of the clocks is right. */
+ * have been ahead. The leader's next entry corrects the latter (replicator_time.c), but only once a quorum of the
+ * clocks is right. */
 #include "actors/support/maintenance/maintenance_private.h"
 #include "base/text/go_value.h"
 #include "base/time/deadline.h"
 #include "base/time/time_units.h"
 #include "messages/raft_log/entry_time.h"
-#include "messages/version.h"
 #include "store/mvcc/meta/time_bound.h"
 
 enum { CHECK_US = 1000000 };
 
-static const char *remedy_of(const future_time_t *self)
-{
-    return self->can_recover
-               ? "Check the clocks of all members. Once a majority is right, the next write gets "
-                 "the correct time."
-               : "Check the clocks of all members. If they are right, finish the upgrade to 0.19.0 "
-                 "or later; until then, new writes are dated in the future, and are not compacted "
-                 "by age.";
-}
+static const char remedy[] = "Check the clocks of all members. Once a majority is right, the next "
+                             "write gets the correct time.";
 
 static void describe(const future_time_t *self, buf_t *out)
 {
@@ -34,7 +26,7 @@ void future_time_put_problem(const maintenance_t *self, buf_t *out)
     if (self->future_time.ahead_ms) {
         buf_t what = {0};
         describe(&self->future_time, &what);
-        maintenance_put_problem(out, buf_slice(&what), remedy_of(&self->future_time));
+        maintenance_put_problem(out, buf_slice(&what), remedy);
         buf_deinit(&what);
     }
 }
@@ -51,14 +43,13 @@ static void check(maintenance_t *self, const maintenance_view_t *view, uint64_t 
     uint64_t latest_ms = entry_time_unix_ms(bound);
     uint64_t clock_ms = wall_clock_ms(&self->cfg.clock);
     future->ahead_ms = latest_ms > clock_ms + ENTRY_TIME_STEP_MS ? latest_ms - clock_ms : 0;
-    future->can_recover = view->head.level >= LEVEL_CLOCK_ERAS;
     if (future->ahead_ms && now_us >= future->quiet_until_us) {
         future->quiet_until_us = now_us + (uint64_t)MS_PER_HOUR * 1000;
         buf_t text = {0};
         describe(future, &text);
         buf_byte(&text, '\0');
         outbox_log(out, LEVEL_WARN, (const char *)text.data,
-                   LOG_FIELDS(log_text("remedy", remedy_of(future))));
+                   LOG_FIELDS(log_text("remedy", remedy)));
         buf_deinit(&text);
     }
 }

@@ -78,7 +78,6 @@ typedef struct {
 typedef struct {
     uint64_t due_us, quiet_until_us;
     uint64_t ahead_ms; /* 0 = the latest write is not */
-    bool can_recover;
 } future_time_t;
 
 /* consistency.c: the schedule of consistency checks. */

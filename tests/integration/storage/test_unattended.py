@@ -204,18 +204,3 @@ def test_applied_by_succeeds_after_a_compaction_under_clocks_that_were_ahead(
                   "sh", "-c", 'echo %d > "$QUORAL_APPLIED"; exec sleep 600' % revision)
     wait_until("the instance has registered", lambda: world.keys("/services/work/"), interval=POLL_S)
     assert "applied by 1 of 1" in ctl("service", "applied", "work", "--rev=%d" % revision, "--timeout=%ds" % PATIENCE_S)
-
-
-def test_timestamps_wait_for_the_end_of_an_upgrade(build, new_cluster: NewCluster, tmp_path: Path) -> None:
-    clock = Clock(build, tmp_path)
-    clock.shift(YEAR_S)
-    member = new_cluster("--max-feature-level=11", size=1, timing=CALM).members[0]
-    member.wait_for_log("feature level has risen")
-    client, ctl = Client(member), Ctl(build.ctl, member)
-    client.put("k")
-    clock.shift(0)
-    put_until(client, ctl, YEAR_S)
-    member.wait_for_log("finish the upgrade to 0.19.0")
-    member.terminate()
-    member.extra.remove("--max-feature-level=11")
-    put_until(Client(member.start()), ctl, 0)

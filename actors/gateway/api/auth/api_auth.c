@@ -33,9 +33,7 @@ void api_propose_users(api_t *self, call_t *call, uint32_t op, slice_t request)
 {
     bool adds = op == OP_USER_ADD || op == OP_ROLE_ADD || op == OP_USER_GRANT_ROLE ||
                 op == OP_ROLE_GRANT_PERMISSION;
-    if (self->level < LEVEL_USERS) {
-        api_fail(self, call, API_NOT_CAPABLE); /* some member is too old for users */
-    } else if (!adds || api_auth_admit_addition(self, call, request.len)) {
+    if (!adds || api_auth_admit_addition(self, call, request.len)) {
         api_propose(self, call, op, request);
     }
 }
@@ -72,7 +70,7 @@ void api_on_auth_change(api_t *self, call_t *call, request_t *request)
         api_fail(self, call, API_AUTH_REQUIRED);
         return;
     }
-    if (!api_require_level(self, call, request, LEVEL_USERS)) {
+    if (!api_require_level(self, call, request, LEVEL_FLOOR)) {
         return;
     }
     buf_t plain = {0};

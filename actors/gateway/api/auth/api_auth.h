@@ -27,5 +27,5 @@ typedef struct {
 /* Checks that every voter has the memory for a request of `bytes` that adds a user, a role or a grant. If not, it fails
  * the call and returns false. */
 bool api_auth_admit_addition(api_t *self, call_t *call, size_t bytes);
-/* Like api_propose, but fails the call if the cluster's feature level does not support users. */
+/* Like api_propose, but first calls api_auth_admit_addition if the request adds something. */
 void api_propose_users(api_t *self, call_t *call, uint32_t op, slice_t request);

@@ -44,7 +44,7 @@ static char *sign(const cluster_secret_t *secret, const credential_request_t *as
 
 void api_on_credential_create(api_t *self, call_t *call, request_t *request)
 {
-    if (!require_secret(self, call) || !api_require_level(self, call, request, LEVEL_CREDENTIALS)) {
+    if (!require_secret(self, call) || !api_require_level(self, call, request, LEVEL_FLOOR)) {
         return;
     }
     credential_t credential = {0};
@@ -69,7 +69,7 @@ void api_on_credential_create(api_t *self, call_t *call, request_t *request)
 
 void api_on_credential_revoke(api_t *self, call_t *call, request_t *request)
 {
-    if (require_secret(self, call) && api_require_level(self, call, request, LEVEL_CREDENTIALS)) {
+    if (require_secret(self, call) && api_require_level(self, call, request, LEVEL_FLOOR)) {
         api_on_auth_change(self, call, request);
     }
 }

@@ -163,7 +163,7 @@ static api_error_t check_password(slice_t password)
 /* Handles UserAdd and UserChangePassword. */
 void api_on_new_password(api_t *self, call_t *call, request_t *request)
 {
-    if (!api_require_level(self, call, request, LEVEL_USERS)) {
+    if (!api_require_level(self, call, request, LEVEL_FLOOR)) {
         return;
     }
     slice_t options = request->auth.fields[PB_AUTH_USER_ADD_REQUEST_OPTIONS];
@@ -192,7 +192,7 @@ void api_on_authenticate(api_t *self, call_t *call, request_t *request)
         return;
     }
     bool needs_entry = self->rights && !self->cfg.tokens.key; /* for a simple token */
-    if (needs_entry && !api_require_level(self, call, request, LEVEL_USERS)) {
+    if (needs_entry && !api_require_level(self, call, request, LEVEL_FLOOR)) {
         return;
     }
     new_job(call, &request->auth);

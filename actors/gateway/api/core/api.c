@@ -402,7 +402,7 @@ static uint64_t deadline(const void *state)
     const call_t *first = call_heap_first(&self->core->heap);
     uint64_t due_us = earlier(first ? first->due_us : DEADLINE_NONE, self->core->leaderless_due_us);
     due_us = earlier(due_us, earlier(api_write_deadline(self), api_space_deadline(self)));
-    due_us = earlier(due_us, earlier(api_leader_retry_deadline(self), api_level_deadline(self)));
+    due_us = earlier(due_us, api_leader_retry_deadline(self));
     due_us = earlier(due_us, earlier(api_responses_deadline(self), api_recheck_deadline(self)));
     due_us = earlier(due_us, earlier(api_load_deadline(self), api_cut_off_deadline(self)));
     due_us = earlier(due_us, earlier(api_keys_deadline(self), api_delayed_refusals_deadline(self)));

@@ -154,18 +154,3 @@ voters_t api_count_voters(const api_t *self, uint64_t except, uint64_t reached_a
     }
     return voters;
 }
-
-uint64_t api_all_reached_since(const api_t *self)
-{
-    const Quoral__Configuration *applied = self->members;
-    uint64_t latest_us = applied ? 0 : DEADLINE_NONE;
-    for (size_t i = 0; applied && i < applied->n_members; i++) {
-        uint64_t id = applied->members[i]->id;
-        uint64_t since_us = reached_since(self, id);
-        if (since_us == 0 && id != self->cfg.member_id) {
-            return DEADLINE_NONE;
-        }
-        latest_us = since_us > latest_us ? since_us : latest_us;
-    }
-    return latest_us;
-}

@@ -366,7 +366,6 @@ void api_end_logins(api_t *self, const msg_tokens_t *change);
 /* ---- api_level.c ---- */
 /* Returns true if the call needs a level that the cluster does not have yet but is expected to reach. */
 bool api_awaits_level(const api_t *self, const call_t *call);
-uint64_t api_level_deadline(const api_t *self);
 
 /* ---- api_join.c ---- */
 /* Notes the index of the last applied membership change. */
@@ -378,8 +377,6 @@ bool api_keeps_holding(const api_t *self, const call_t *call);
 
 /* ---- api_members.c ---- */
 void api_on_peer_status(api_t *self, const msg_peer_status_t *status);
-/* Returns since when all other members, learners included, have been reachable, or DEADLINE_NONE. */
-uint64_t api_all_reached_since(const api_t *self);
 
 /* ---- api_write.c ---- */
 /* Proposes or rejects a write that has waited for a read index. */

@@ -58,7 +58,7 @@ static void write_copy(api_t *self, call_t *call, slice_t fields)
 void api_on_migrate(api_t *self, call_t *call, request_t *request)
 {
     migrate_request_t migrate;
-    if (!api_require_level(self, call, request, LEVEL_MIGRATION)) {
+    if (!api_require_level(self, call, request, LEVEL_FLOOR)) {
         return;
     }
     if (!migrate_request_parse(bytes_slice(request->message), &migrate)) {

@@ -18,8 +18,8 @@ static write_cost_t cost_of(const restore_request_t *restore)
 void api_on_restore(api_t *self, call_t *call, request_t *request)
 {
     const restore_request_t *restore = &request->restore;
-    uint64_t level = restore->has_only_changes ? LEVEL_RESTORE_KEYS : LEVEL_RESTORE;
-    if (!api_require_level(self, call, request, level) || !api_may_restore(self, call, restore)) {
+    if (!api_require_level(self, call, request, LEVEL_FLOOR) ||
+        !api_may_restore(self, call, restore)) {
         return;
     }
     api_clear_timeout(self, call); /* a large restore can take long */

@@ -28,7 +28,7 @@ void api_on_alarm(api_t *self, call_t *call, request_t *request)
     } else if (asked->action == ALARM_GET || asked->type == ALARM_NONE) {
         call->request = bytes_take(&request->message);
         api_read_soon(self, call, false);
-    } else if (api_require_level(self, call, request, LEVEL_ALARMS)) {
+    } else if (api_require_level(self, call, request, LEVEL_FLOOR)) {
         propose_alarm(self, call, asked);
     }
 }

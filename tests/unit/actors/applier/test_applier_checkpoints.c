@@ -138,8 +138,6 @@ TEST(a_checkpoint_below_its_feature_level_is_not_applied)
 {
     applier_rig_t *rig = rig_with_lease(LEVEL_CHECKPOINTS - 1);
     add_checkpoint(rig, LEASE, 40, rig->index);
-    slice_t payload = bytes_slice(rig->batch->u.committed.entries.items[0].payload);
-    assert_int_equal(operation_level(payload), LEVEL_CHECKPOINTS);
     rig_send(rig);
     assert_non_null(outbox_fatal_text(rig->test.outbox));
     assert_int_equal(stored_checkpoint(rig, LEASE), 0);

@@ -51,7 +51,6 @@ static world_t *world_new(const char *notation)
                                  .leader = 1,
                                  .election_timeout_us = TIMEOUT_US,
                                  .uses_join = true,
-                                 .has_level = true,
                                  .is_auth_known = true};
     return self;
 }
@@ -257,9 +256,6 @@ TEST(the_first_registration_makes_a_cluster_managed)
     expect_applied("1u", "1f", 0, "1f /3");
     expect_applied("1u 2u 3u 4u 5u 6ru", "2f", 0, "1u 2f 3u 4u 5u 6ru /5");
     world_t *world = world_new("1u 2u 3u");
-    world->view.has_level = false;
-    expect_in(world, "1f", "wait: --join takes effect once all members are running");
-    world->view.has_level = true;
     world->view.uses_join = false;
     expect_in(world, "1f", "wait: the cluster does not use --join yet");
     world_destroy(&world);

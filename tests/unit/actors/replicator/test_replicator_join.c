@@ -264,10 +264,10 @@ TEST(a_failed_hand_over_is_not_repeated_at_once)
     repl_destroy(&repl);
 }
 
-static void report_applied(repl_t *repl, uint64_t level, bool has_auth)
+static void report_applied(repl_t *repl, bool has_auth)
 {
     msg_t *msg = msg_new(MSG_APPLIED);
-    msg->u.applied = (msg_applied_t){.index = 1, .level = level, .has_auth = has_auth};
+    msg->u.applied = (msg_applied_t){.index = 1, .has_auth = has_auth};
     repl_send(repl, ACTOR_APPLIER, &msg);
 }
 
@@ -276,23 +276,11 @@ TEST(open_joining_waits_until_authentication_is_known_to_be_disabled)
     repl_t *repl = new_leader("1f /1", true);
     apply_for(repl, "4", 0);
     expect_verdict(repl, WAIT);
-    report_applied(repl, 0, true);
+    report_applied(repl, true);
     apply_for(repl, "4", 0);
     expect_verdict(repl, REFUSED);
-    report_applied(repl, 0, false);
+    report_applied(repl, false);
     apply_for(repl, "4", 0);
     expect_members(repl, "1f 4r /1");
-    repl_destroy(&repl);
-}
-
-TEST(a_cluster_becomes_managed_only_at_the_level_of_join)
-{
-    repl_t *repl = new_leader("1u", false);
-    report_applied(repl, LEVEL_JOIN - 1, false);
-    apply_for(repl, "1f", 0);
-    expect_verdict(repl, WAIT);
-    report_applied(repl, LEVEL_JOIN, false);
-    apply_for(repl, "1f", 0);
-    expect_members(repl, "1f /3");
     repl_destroy(&repl);
 }

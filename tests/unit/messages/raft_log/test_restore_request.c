@@ -212,14 +212,3 @@ TEST(too_many_revisions_are_not_looked_through)
     assert_int_equal(restore(rig, "/a/", 10, changes, 1).error, API_NONE);
     rig_destroy(&rig);
 }
-
-TEST(it_needs_its_feature_level)
-{
-    buf_t payload = {0};
-    buf_field_bytes(&payload, OP_RESTORE, slice(NULL, 0));
-    assert_int_equal(operation_level(buf_slice(&payload)), LEVEL_RESTORE);
-    buf_clear(&payload);
-    buf_field_bytes(&payload, OP_RESTORE_KEYS, slice(NULL, 0));
-    assert_int_equal(operation_level(buf_slice(&payload)), LEVEL_RESTORE_KEYS);
-    buf_deinit(&payload);
-}

@@ -39,7 +39,7 @@ static shared_t *new_store(tested_role_t role)
     char *error = NULL;
     assert_int_equal(mvcc_new(&mvcc, kv, &error), 0);
     mvcc_entry_begin(mvcc, 1, 1, 0);
-    mvcc_raise_level(mvcc, LEVEL_JOIN);
+    mvcc_raise_level(mvcc, LEVEL_FLOOR);
     assert_int_equal(mvcc_meta_put(mvcc, MVCC_META_MEMBERS, slice(packed, len)), 0);
     mvcc_entry_end(mvcc);
     assert_int_equal(mvcc_commit(mvcc), 0);

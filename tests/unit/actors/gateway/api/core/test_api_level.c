@@ -197,11 +197,11 @@ TEST(requests_wait_until_a_new_cluster_has_raised_its_level)
         send_request(rig, METHOD_AUTH_USER_ADD, slice_str("\x0a\x01u\x1a\x02\x08\x01")),
         send_request(rig, METHOD_ALARM, slice_str("\x08\x01\x10\x63\x18\x01")),
         send_request(rig, METHOD_NATIVE_RESTORE, slice_str("\x0a\x01/\x10\x01\x1a\x04\x0a\x02/k"))};
-    api_rig_peers_level(rig, FEATURE_LEVEL);
+    api_rig_level(rig, LEVEL_FLOOR - 1);
     rig->core.now_us += 3 * SECOND_US;
     api_rig_turn(rig);
     core_test_expect_nothing(&rig->core);
-    api_rig_level(rig, FEATURE_LEVEL);
+    api_rig_level(rig, LEVEL_FLOOR);
     api_rig_turn(rig);
     size_t proposed = 0;
     while (proposed < 4) {
@@ -212,44 +212,6 @@ TEST(requests_wait_until_a_new_cluster_has_raised_its_level)
     for (size_t i = 0; i < 4; i++) {
         api_rig_expect_open(rig, calls[i]);
     }
-}
-
-TEST(a_request_is_refused_as_soon_as_a_member_turns_out_to_be_too_old)
-{
-    api_rig_t *rig = *state;
-    follow_other(rig);
-    uint64_t call = add_role(rig);
-    api_rig_expect_open(rig, call);
-    api_rig_peers_level(rig, LEVEL_USERS - 1);
-    api_rig_expect_error(rig, call, API_NOT_CAPABLE);
-    api_rig_expect_error(rig, add_role(rig), API_NOT_CAPABLE);
-    expect_rest(rig);
-}
-
-TEST(a_request_is_refused_if_a_member_stays_unreachable)
-{
-    api_rig_t *rig = *state;
-    follow_other(rig);
-    rig->core.now_us += 60 * SECOND_US;
-    uint64_t call = add_role(rig);
-    api_rig_expect_open(rig, call);
-    assert_int_equal(api_ops.deadline(rig->api), rig->core.now_us + 2 * SECOND_US);
-    rig->core.now_us = api_ops.deadline(rig->api);
-    api_rig_turn(rig);
-    api_rig_expect_error(rig, call, API_NOT_CAPABLE);
-    expect_rest(rig);
-}
-
-TEST(a_request_does_not_wait_for_a_connected_member_of_level_0)
-{
-    api_rig_t *rig = *state;
-    follow_other(rig);
-    msg_t *msg = msg_new(MSG_PEER_STATUS);
-    msg->u.peer_status =
-        (msg_peer_status_t){.member = OTHER, .is_active = true, .since_us = rig->core.now_us};
-    core_test_send(&rig->core, ACTOR_PEER, &msg);
-    rig->core.now_us += 60 * SECOND_US;
-    api_rig_expect_error(rig, add_role(rig), API_NOT_CAPABLE);
 }
 
 TEST(a_request_times_out_if_the_level_does_not_rise)

@@ -14,7 +14,7 @@ enum { OTHER = 5 };
 static int setup(void **state)
 {
     api_rig_t *rig = api_rig_new_ready();
-    api_rig_level(rig, LEVEL_ALARMS);
+    api_rig_level(rig, LEVEL_FLOOR);
     api_rig_turn(rig);
     *state = rig;
     return 0;
@@ -79,7 +79,6 @@ TEST(a_client_cannot_forge_a_server_alarm)
     api_rig_turn(rig);
     msg_t *msg = core_test_expect(&rig->core, ACTOR_REPLICATOR, MSG_PROPOSE);
     slice_t payload = bytes_slice(msg->u.propose.items[0].payload);
-    assert_int_equal(operation_level(payload), LEVEL_ALARMS);
     Etcdserverpb__InternalRaftRequest *entry =
         etcdserverpb__internal_raft_request__unpack(NULL, payload.len, payload.data);
     assert_non_null(entry->alarm);
@@ -420,12 +419,9 @@ TEST(reads_work_under_any_alarm)
 
 FIXTURE(NULL, NULL)
 
-TEST(alarms_need_their_feature_level)
+TEST(alarms_are_listed_at_any_feature_level)
 {
     api_rig_t *rig = api_rig_new_ready();
-    api_rig_level(rig, LEVEL_ALARMS - 1);
-    api_rig_peers_level(rig, LEVEL_ALARMS - 1);
-    api_rig_expect_error(rig, ask(rig, ALARM_ACTIVATE, OTHER, ALARM_NOSPACE), API_NOT_CAPABLE);
     expect_alarms(rig, ask(rig, ALARM_GET, 0, ALARM_NONE), 0, 0);
     api_rig_free(&rig);
 }
@@ -451,7 +447,7 @@ TEST(a_store_at_its_quota_refuses_writes_and_raises_the_alarm)
     free(value);
     begin(rig, W_PUT);
     expect_proposed(rig); /* there is no quota below LEVEL_ALARMS */
-    api_rig_level(rig, LEVEL_ALARMS);
+    api_rig_level(rig, LEVEL_FLOOR);
     begin(rig, W_DELETE);
     expect_proposed(rig);
 
@@ -491,7 +487,7 @@ TEST(with_compact_when_full_a_write_waits_before_it_raises_the_alarm)
 {
     api_rig_t *rig = api_rig_new(&(rig_options_t){.has_full_disk = true, .compacts_when_full = true});
     api_rig_ready(rig);
-    api_rig_level(rig, LEVEL_ALARMS);
+    api_rig_level(rig, LEVEL_FLOOR);
     begin(rig, W_PUT);
     pass(rig, CAPACITY_WAIT_US / 2);
     core_test_expect_nothing(&rig->core);
@@ -512,7 +508,7 @@ TEST(the_next_write_raises_the_alarm_if_none_is_in_flight)
     memset(value, 'x', QUOTA - 1);
     api_rig_put(rig, "large", value);
     free(value);
-    api_rig_level(rig, LEVEL_ALARMS);
+    api_rig_level(rig, LEVEL_FLOOR);
     begin(rig, W_DELETE);
     expect_proposed(rig); /* and stays in flight */
     uint64_t cancelled = begin(rig, W_PUT); /* proposes the alarm */
