@@ -112,8 +112,7 @@ Quoral__PeerClaim *join_claim_decode(slice_t encoded)
 {
     Quoral__PeerClaim *claim = unpack(&quoral__peer_claim__descriptor, encoded, CLAIM_BYTES_MAX);
     if (claim && (claim->urls.len == 0 || claim->urls.len > LIMIT_PEER_URLS_BYTES ||
-                  claim->n_voters > LIMIT_MEMBERS || claim->serving_us > LIMIT_PEER_NUMBER ||
-                  claim->conflict >= CONFLICT_COUNT)) {
+                  claim->n_voters > LIMIT_MEMBERS || claim->conflict >= CONFLICT_COUNT)) {
         quoral__peer_claim__free_unpacked(claim, NULL);
         return NULL;
     }

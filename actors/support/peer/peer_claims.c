@@ -11,8 +11,7 @@ typedef struct {
     const peer_header_t *header;
     const peer_claim_t *claim;
     history_t history;
-    bool is_legacy; /* from a version before 0.17.0 */
-    bool is_named;  /* the flags of one of the two processes have led to the other */
+    bool is_named; /* the flags of one of the two processes have led to the other */
     bool has_same_founders;
 } ping_t;
 
@@ -53,11 +52,6 @@ bytes_t *claims_encode(peer_t *self, const peer_link_t *link)
 {
     peer_claim_t claim = own_claim(self, contacts_is_expected_at(self, bytes_slice(link->urls)));
     claim.to_url = to_field(claim.route == QUORAL__PEER_CLAIM__ROUTE__NAMED ? link->urls : NULL);
-    /* Earlier versions adopt this age from their own cluster. It is the least that keeps a sole voter from stopping
-     * them. */
-    if (claim.is_serving && self->voter_count > 1) {
-        claim.serving_us = CONFLICT_LEADERLESS * self->silent_us;
-    }
     return join_message_encode(&claim.base);
 }
 
@@ -152,15 +146,15 @@ static void note_rival(peer_t *self, peer_stray_t *stray, const ping_t *ping, ki
         claim->reply_to && sender && sender->is_member &&
         slice_equal(bytes_slice(sender->urls), bytes_slice(sender->configured_urls));
     /* With --bootstrap-expect, the sender has resolved its --join only once, so the address may have changed hands. */
-    rival->wants_founder |= !claim->reply_to && !ping->is_legacy && ping->is_named &&
-                            ping->has_same_founders && !self->cfg.joins_by_one_name;
+    rival->wants_founder |= !claim->reply_to && ping->is_named && ping->has_same_founders &&
+                            !self->cfg.joins_by_one_name;
     stray->is_proven =
         kin != KIN_SUSPECT && history_differs(&self->history, history_id(&ping->history));
     if (stray->is_proven) {
         forks_note_claim(self, stray, claim, now_us);
     }
     stray->has_replied |= claim->reply_to != 0;
-    bool is_serving = ping->is_legacy ? claim->serving_us > 0 : claim->is_serving;
+    bool is_serving = claim->is_serving;
     if (!is_serving || now_us - stray->claimed_us > self->silent_us) {
         stray->prevails_since_us = 0;
     }
@@ -194,19 +188,6 @@ static bool is_duplicate(peer_t *self, const peer_header_t *header, uint64_t now
 }
 
 /* ---- consequences ---- */
-
-/* Earlier versions yield to any related cluster that claims a greater age, so the reply tells them the outcome in those
- * terms. A suspect must not stop several voters. */
-static uint64_t age_for_legacy(const peer_t *self, const ping_t *ping, const own_state_t *own,
-                               const rival_t *rival)
-{
-    const peer_claim_t *claim = ping->claim;
-    bool must_yield = rival->kin != KIN_SUSPECT
-                          ? !claim->serving_us || rivals_judge(own, rival) == CONFLICT_NONE
-                          : !ids_contain(claim->voters, claim->n_voters, ping->header->from) ||
-                                (is_sole_voter(ping) && !own->is_empty);
-    return self->conflicts.serves && must_yield ? LIMIT_PEER_NUMBER : 0;
-}
 
 static void send_reply(peer_t *self, const ping_t *ping, peer_claim_t *reply, uint64_t now_us,
                        outbox_t *out)
@@ -257,7 +238,6 @@ static void examine(peer_t *self, const ping_t *ping, uint64_t now_us, outbox_t 
     peer_stray_t *stray = kin != KIN_NONE ? strays_note(&self->conflicts, header, now_us) : NULL;
     if (stray) {
         note_rival(self, stray, ping, kin, now_us);
-        reply.serving_us = ping->is_legacy ? age_for_legacy(self, ping, &own, &stray->rival) : 0;
     } else if (kin == KIN_NONE && claim->reply_to && claim->is_duplicate) {
         conflicts_stop(self, CONFLICT_DUPLICATE, out);
     }
@@ -271,18 +251,12 @@ static void examine(peer_t *self, const ping_t *ping, uint64_t now_us, outbox_t 
 
 static ping_t read_ping(const peer_t *self, const peer_header_t *header, const peer_claim_t *claim)
 {
-    ping_t ping = {.header = header,
-                   .claim = claim,
-                   .history = history_of(claim->history, claim->n_history),
-                   .is_legacy = claim->route == QUORAL__PEER_CLAIM__ROUTE__UNKNOWN,
-                   .has_same_founders = claim->founders_hash != 0 &&
-                                        claim->founders_hash == self->cfg.founders_hash};
-    /* Earlier versions do not say, and ask the addresses in their flags only as sole voters. */
-    ping.is_named = ping.is_legacy ? header->to == 0 ||
-                                         contacts_is_expected_at(self, from_field(claim->urls)) ||
-                                         (ping.has_same_founders && claim->serving_us == 0)
-                                   : claim->route == QUORAL__PEER_CLAIM__ROUTE__NAMED;
-    return ping;
+    return (ping_t){.header = header,
+                    .claim = claim,
+                    .history = history_of(claim->history, claim->n_history),
+                    .is_named = claim->route == QUORAL__PEER_CLAIM__ROUTE__NAMED,
+                    .has_same_founders = claim->founders_hash != 0 &&
+                                         claim->founders_hash == self->cfg.founders_hash};
 }
 
 claim_outcome_t claims_on_ping(peer_t *self, const peer_frame_t *frame, uint64_t now_us,

@@ -77,7 +77,7 @@ bool conflicts_is_premature_campaign(const peer_t *self, peer_kind_t kind, uint6
 static conflict_t judge(const peer_t *self, peer_stray_t *stray, own_state_t own, uint64_t now_us)
 {
     const conflicts_t *state = &self->conflicts;
-    own.has_writes = stray->is_proven && forks_has_own_writes(self, stray, own.is_serving);
+    own.has_writes = stray->is_proven && forks_has_own_writes(self, stray);
     bool can_judge = now_us < stray->serving_until_us && !(stray->is_proven && state->is_replaying);
     conflict_t verdict = can_judge ? rivals_judge(&own, &stray->rival) : CONFLICT_NONE;
     /* A sole voter may yet find a client's write at the end of its log. */

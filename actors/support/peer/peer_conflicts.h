@@ -22,8 +22,7 @@ enum {
 /* What is known about a process whose history has an ancestor in common with this member's. */
 typedef struct {
     history_t history;
-    history_end_t end;  /* the last entry that it has of this member's history; 0 if unknown */
-    bool tracks_writes; /* it runs 0.20.0 or later */
+    history_end_t end; /* the last entry that it has of this member's history; 0 if unknown */
     bool has_answered_in_place; /* at a member's address, or one in this member's flags */
     bool is_copy;               /* its original was still running after that history began */
 } peer_fork_t;
@@ -104,7 +103,7 @@ void forks_fill_claim(peer_t *self, Quoral__PeerClaim *claim);
 void forks_note_claim(const peer_t *self, peer_stray_t *stray, const Quoral__PeerClaim *claim,
                       uint64_t now_us);
 /* Returns whether this member's cluster may have a client's write that the proven relative lacks. */
-bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray, bool is_serving);
+bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray);
 
 /* ---- peer_strays.c ---- */
 

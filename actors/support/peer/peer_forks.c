@@ -88,9 +88,6 @@ void forks_fill_claim(peer_t *self, Quoral__PeerClaim *claim)
     if (self->history.count > 1) {
         claim->ends = self->conflicts.end_list;
         claim->n_ends = self->conflicts.end_count;
-        /* Version 0.20.0 keeps any write with a later timestamp, and takes 0 to mean that there is none. */
-        uint64_t end_ms = find_end(claim, self->history.ids[self->history.count - 2]).time_ms;
-        claim->began_ms = end_ms ? end_ms : 1;
     }
     if (use->id != 0 && use->id == history_id(&self->history)) {
         claim->age_ms = age_ms(self, use->began_ms);
@@ -135,10 +132,6 @@ void forks_note_claim(const peer_t *self, peer_stray_t *stray, const Quoral__Pee
     fork->history = history_of(claim->history, claim->n_history);
     fork->has_answered_in_place |= answers_in_place(self, stray->member, claim);
     rival->is_original = stray->member == self->cfg.member_id && fork->has_answered_in_place;
-    fork->tracks_writes = claim->tracks_writes;
-    if (!claim->tracks_writes) {
-        return;
-    }
     fork->end = find_end(claim, history_id(&self->history));
     fork->is_copy |= has_original(self, stray->member, claim, now_us);
     rival->may_be_drill = fork->is_copy || !fork->has_answered_in_place;
@@ -153,16 +146,12 @@ static bool is_beyond(history_position_t position, history_position_t end)
 }
 
 /* A descendant that does not say where it forked may lack any write. */
-bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray, bool is_serving)
+bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray)
 {
     const conflicts_t *state = &self->conflicts;
     const peer_fork_t *fork = &stray->fork;
     if (stray->rival.kin != KIN_DESCENDANT) {
         return is_only_in(state->use.written_in, &self->history, &fork->history);
-    }
-    /* Before 0.20.0, a survivor gives up its own writes as soon as the returning members serve. */
-    if (!fork->tracks_writes && !is_serving) {
-        return false;
     }
     /* The log may end with an acknowledged write whose commit it has not recorded. Only an election can tell. */
     const history_position_t last = self->cfg.unsettled;
@@ -170,7 +159,7 @@ bool forks_has_own_writes(const peer_t *self, const peer_stray_t *stray, bool is
     if (!is_settled && is_beyond(last, fork->end.position)) {
         return true;
     }
-    /* Members that run 0.20.0 give only a write's timestamp, which never decreases along this history's log. */
+    /* A store written by 0.20.0 has only a write's timestamp, which never decreases along this history's log. */
     return is_beyond(state->written, fork->end.position) ||
            state->use.written_ms > fork->end.time_ms;
 }

@@ -14,7 +14,6 @@ static struct {
     conflict_t own, stored, at_lease;
     bool has_others, has_exited;
     unsigned raft_messages, votes_requested, notices;
-    uint64_t replied_age_us;
 } seen;
 
 static void note_frame(const bytes_t *bytes)
@@ -25,12 +24,6 @@ static void note_frame(const bytes_t *bytes)
     assert_int_equal(peer_frame_decode(&frame, &msg), 0);
     seen.votes_requested += frame.kind == PEER_REQ_VOTE;
     seen.notices += frame.kind == PEER_CLUSTER;
-    Quoral__PeerClaim *claim =
-        frame.kind == PEER_PING ? join_claim_decode(bytes_slice(msg->u.ping.claim)) : NULL;
-    if (claim && claim->reply_to) {
-        seen.replied_age_us = claim->serving_us;
-    }
-    quoral__peer_claim__free_unpacked(claim, NULL);
     peer_msg_free(&msg);
 }
 
@@ -644,26 +637,6 @@ TEST(an_empty_founder_rejoins_unless_a_write_arrives_meanwhile)
         hear(&test, namesake("789"), 10);
         assert_int_equal(seen.stored, is_written ? CONFLICT_NONE : CONFLICT_EMPTY);
         assert_int_equal(seen.own, seen.stored);
-        core_test_end(&test);
-    }
-}
-
-TEST(an_earlier_version_is_told_to_yield_only_if_it_should)
-{
-    const struct {
-        const char *voters;
-        bool is_empty, must_yield;
-    } cases[] = {{"7", false, true}, {"7", true, false}, {"789", false, false}};
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        core_test_t test = start("123", "", 0, ME);
-        sender_t old = namesake(cases[i].voters);
-        old.claim.route = QUORAL__PEER_CLAIM__ROUTE__UNKNOWN;
-        old.claim.serving_us = (uint64_t)HOUR_S * TIMEOUT;
-        set_empty(&test, cases[i].is_empty);
-        seen.replied_age_us = 1;
-        hear(&test, old, 5);
-        assert_int_equal(seen.replied_age_us, cases[i].must_yield ? LIMIT_PEER_NUMBER : 0);
-        assert_int_equal(seen.own, CONFLICT_NONE);
         core_test_end(&test);
     }
 }
