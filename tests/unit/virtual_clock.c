@@ -20,14 +20,20 @@ static const int64_t ns_per_ms = 1000000;
 static const int64_t ns_per_s = 1000000000;
 
 static bool is_running;
-static int64_t now_ns;
+static int64_t now_ns, reading_ns;
 static void (*hook)(void);
 
 void virtual_clock_start(void (*before_poll)(void))
 {
     is_running = true;
     now_ns = 1000 * ns_per_s;
+    reading_ns = 0;
     hook = before_poll;
+}
+
+void virtual_clock_advance_on_reading(int micros)
+{
+    reading_ns = (int64_t)micros * 1000;
 }
 
 void virtual_clock_stop(void)
@@ -54,6 +60,7 @@ int wrapped_clock_gettime(clockid_t clock, struct timespec *now)
     if (!is_running || (clock != CLOCK_MONOTONIC && clock != CLOCK_MONOTONIC_COARSE)) {
         return real_clock_gettime(clock, now);
     }
+    now_ns += reading_ns;
     *now = (struct timespec){.tv_sec = now_ns / ns_per_s, .tv_nsec = now_ns % ns_per_s};
     return 0;
 }

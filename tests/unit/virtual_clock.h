@@ -8,6 +8,8 @@
 /* Calls `before_poll`, unless it is NULL, at the start of each poll(). Fake servers take their turn there. */
 void virtual_clock_start(void (*before_poll)(void));
 void virtual_clock_stop(void);
+/* Makes work take time: until the next start, each reading also advances the clock. */
+void virtual_clock_advance_on_reading(int micros);
 
 /* A fixture that runs the clock, without `before_poll`, for one test. */
 int virtual_clock_set_up(void **state);

@@ -10,15 +10,16 @@
 
 #include "messages/limits.h"
 #include "tests/support/test.h"
+#include "tests/unit/virtual_clock.h"
 
-enum { INSTANCES = 10000, CONNECTIONS = 4, QUERIES = 12, PATIENCE_MS = 60000 };
+enum { INSTANCES = 10, CONNECTIONS = 4, QUERIES = 12, QUERIES_PER_TURN = 4, PATIENCE_MS = 60000 };
 
 /* A length-prefixed query for big.service.quoral, type A, class IN. */
 static const char query[] = "\0\44"
                             "\0\1\0\0\0\1\0\0\0\0\0\0"
                             "\3big\7service\6quoral\0\0\1\0\1";
 
-static directory_t *large_service(void)
+static directory_t *service(void)
 {
     directory_t *directory = directory_new(LIMIT_DIRECTORY_BYTES);
     for (int i = 0; i < INSTANCES; i++) {
@@ -46,12 +47,11 @@ static struct sockaddr_in listen_on_loopback(dns_sockets_t *sockets)
     return address;
 }
 
-/* Shuffling this many instances takes about one turn's time budget. A slower machine answers fewer queries per turn. */
 TEST(queries_that_take_long_are_answered_over_many_turns)
 {
     (void)state;
     metrics_t metrics = {0};
-    directory_t *directory = large_service();
+    directory_t *directory = service();
     dns_t *dns = dns_new(&(dns_cfg_t){.zone = "quoral", .seed = 1, .metrics = &metrics});
     dns_sockets_t *sockets = dns_sockets_new(&dns, 1);
     struct sockaddr_in address = listen_on_loopback(sockets);
@@ -66,10 +66,13 @@ TEST(queries_that_take_long_are_answered_over_many_turns)
     for (int answered = 0; answered < CONNECTIONS * QUERIES;) {
         struct pollfd ready = {.fd = dns_sockets_fd(sockets), .events = POLLIN};
         assert_int_equal(poll(&ready, 1, PATIENCE_MS), 1);
+        virtual_clock_start(NULL);
+        virtual_clock_advance_on_reading(LIMIT_DNS_BURST_US / QUERIES_PER_TURN);
         dns_sockets_serve(sockets, directory, false, 1);
+        virtual_clock_stop();
         int before = answered;
         answered = (int)metrics.values[METRIC_DNS_NOERROR];
-        assert_in_range(answered - before, 0, 2 * QUERIES);
+        assert_in_range(answered - before, 0, QUERIES_PER_TURN);
     }
     for (int i = 0; i < CONNECTIONS; i++) {
         close(clients[i]);
