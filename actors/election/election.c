@@ -197,6 +197,7 @@ void election_announce(election_t *self, role_t role, outbox_t *out)
 
 void election_tell_replicator(election_t *self, msg_kind_t kind, outbox_t *out)
 {
+    assert(self->phase.state == (kind == MSG_OPEN ? PERSISTING : LEADING));
     msg_t *msg = msg_new(kind);
     msg->u.term = (msg_term_t){.term = self->term, .member = self->cfg.member_id};
     msg->u.term.is_manual = kind == MSG_LEAD && self->term == self->manual_term;
@@ -206,6 +207,7 @@ void election_tell_replicator(election_t *self, msg_kind_t kind, outbox_t *out)
 uint64_t election_ask_replicator(election_t *self, msg_kind_t kind, uint64_t term,
                                  const peer_vote_request_t *candidate, outbox_t *out)
 {
+    assert(term >= self->term);
     msg_t *msg = msg_new(kind);
     msg->u.fence = (msg_fence_t){.seq = ++self->last_seq, .term = term};
     if (candidate) {
@@ -451,9 +453,8 @@ static void on_stop(election_t *self, uint64_t now_us, outbox_t *out)
     outbox_stopped(out);
 }
 
-static void election_step(void *context, const step_in_t *in, outbox_t *out)
+static void dispatch(election_t *self, const step_in_t *in, outbox_t *out)
 {
-    election_t *self = context;
     msg_t *msg = in->msg;
     uint64_t now_us = in->now_us;
     if (!self->started) {
@@ -482,6 +483,29 @@ static void election_step(void *context, const step_in_t *in, outbox_t *out)
     case MSG_STOP: on_stop(self, now_us, out); break;
     default: assert(!"a message that the wiring table does not send to election");
     }
+}
+
+/* What holds between any two steps. */
+static void assert_invariants(const election_t *self)
+{
+    unsigned phase = self->phase.state;
+    bool changes_term = phase == FENCING || phase == PERSISTING;
+    assert(self->led_term <= self->term);
+    assert((phase == LEADING) == (self->leader == self->cfg.member_id));
+    assert(phase != LEADING || self->led_term == self->term);
+    /* A candidate has voted for itself, and a pre-candidate has changed nothing (Raft paper, 5.2; dissertation, 9.6). */
+    assert((phase != STANDING && phase != LEADING) || self->vote == self->cfg.member_id);
+    assert(phase != STANDING || self->ballot.term == self->term);
+    assert(phase != POLLING || self->ballot.term == self->term + 1);
+    assert(self->leader == 0 || phase == IDLE || phase == LEADING);
+    /* No timeout may interrupt a term change (rule 6). */
+    assert(!changes_term || self->deadline_us == DEADLINE_NONE);
+}
+
+static void election_step(void *context, const step_in_t *in, outbox_t *out)
+{
+    dispatch(context, in, out);
+    assert_invariants(context);
 }
 
 static uint64_t election_deadline(const void *context)

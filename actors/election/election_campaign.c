@@ -65,6 +65,7 @@ void election_open_ballot(election_t *self, uint64_t term, const msg_position_t 
 
 void election_repeat_requests(election_t *self, uint64_t now_us, outbox_t *out)
 {
+    assert(self->phase.state == POLLING || self->phase.state == STANDING);
     const ballot_t *ballot = &self->ballot;
     self->repeat_us = now_us + self->cfg.heartbeat_us;
     for (size_t i = 0; i < ballot->configuration.count; i++) {
@@ -89,6 +90,7 @@ static void fence_and_stand(election_t *self, bool transfer, outbox_t *out)
 
 void election_start_campaign(election_t *self, outbox_t *out)
 {
+    assert(election_may_stand(self));
     assert(self->phase.state == IDLE);
     self->leader = 0;
     if (self->cfg.pre_vote) {
@@ -154,6 +156,7 @@ static void become_leader(election_t *self, uint64_t now_us, outbox_t *out)
 {
     assert(self->term > self->led_term && self->vote == self->cfg.member_id); /* S1, our part */
     assert(self->ballot.term == self->term);
+    assert(is_won(&self->ballot)); /* Raft paper, 5.2: votes from a majority */
     sm_move(&self->phase, LEADING);
     self->led_term = self->term;
     self->leader = self->cfg.member_id;

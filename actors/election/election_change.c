@@ -9,6 +9,7 @@
 void election_begin_change(election_t *self, const change_t *change, outbox_t *out)
 {
     assert(change->term >= self->term);
+    assert(change->kind == CHANGE_VOTE || change->term > self->term);
     self->change = *change;
     self->change.resume_us = self->phase.state == LEADING ? DEADLINE_NONE : self->deadline_us;
     sm_move(&self->phase, FENCING);
@@ -96,6 +97,7 @@ void election_on_hardstate_durable(election_t *self, const msg_hardstate_t *dura
         return;
     }
     const change_t *change = &self->change;
+    assert(durable->term == change->term && durable->vote == change->vote);
     bool is_new_term = change->term > self->term;
     assert(is_new_term || self->vote == 0); /* S0: one vote per term, and terms never go back */
     self->term = change->term;

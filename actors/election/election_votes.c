@@ -3,6 +3,8 @@
  * Who hears a leader gives neither (Raft dissertation sections 4.2.3 and 9.6): a member that was cut off or
  * removed can't depose a leader that serves everybody else. A leader hears itself as long as a quorum
  * answers. Only a candidate whom the leader asked to stand is exempt. */
+#include <assert.h>
+
 #include "actors/election/election_private.h"
 #include "messages/limits.h"
 
@@ -34,6 +36,7 @@ bool election_log_suffices(const peer_vote_request_t *request, const msg_positio
 /* Granted: for the term that was asked about. Refused: with our own, so that one who is behind learns. */
 static void answer_pre_vote(election_t *self, uint64_t member, uint64_t granted_term, outbox_t *out)
 {
+    assert(granted_term == 0 || granted_term > self->term);
     peer_msg_t *answer = peer_msg_new(PEER_PREVOTE, granted_term ? granted_term : self->term);
     answer->u.vote.granted = granted_term != 0;
     election_say(member, &answer, out);
@@ -78,6 +81,7 @@ void election_on_pre_vote_position(election_t *self, const msg_position_t *posit
 
 void election_answer_vote(election_t *self, uint64_t member, bool granted, outbox_t *out)
 {
+    assert(!granted || self->vote == member); /* S0: only the durable vote is given */
     peer_msg_t *answer = peer_msg_new(PEER_VOTE, self->term);
     answer->u.vote.granted = granted;
     election_say(member, &answer, out);

@@ -46,6 +46,7 @@ bool progress_may_send(const progress_t *self, uint64_t now_us)
 
 void progress_sent(progress_t *self, uint64_t last_index, size_t bytes, uint64_t probe_again_us)
 {
+    assert(self->state != PROGRESS_SNAPSHOT && self->next > self->match);
     if (self->state == PROGRESS_PROBE) {
         self->not_before_us = probe_again_us;
         self->is_repeated = true;
@@ -97,6 +98,7 @@ bool progress_acked(progress_t *self, uint64_t index)
         self->window_head = (self->window_head + 1) % LIMIT_PEER_INFLIGHT_APPENDS;
         self->window_count--;
     }
+    assert(self->window_count > 0 || self->window_bytes == 0);
     return is_news;
 }
 

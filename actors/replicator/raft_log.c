@@ -190,6 +190,7 @@ void raft_log_drop_until(raft_log_t *self, uint64_t index)
     }
     while (self->count && self->base_index < index) {
         entry_t *first = slot(self, 0);
+        assert(first->index == self->base_index + 1 && first->term >= self->base_term);
         keep_term_start(self, first);
         self->bytes -= bytes_len(first->payload);
         self->base_term = first->term;

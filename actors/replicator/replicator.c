@@ -114,7 +114,8 @@ void replicator_say(uint64_t member, peer_msg_t **content_p, outbox_t *out)
 
 static void on_peer(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
-    if (peer->member == self->cfg.member_id || !replicator_shares_history(self, peer, out)) {
+    if (peer->member == 0 || peer->member == self->cfg.member_id ||
+        !replicator_shares_history(self, peer, out)) {
         return;
     }
     replicator_hear_majority(self, peer->content);
@@ -166,8 +167,27 @@ static void leave(replicator_t *self, outbox_t *out)
     outbox_end_node(out, replicator_is_managed(self) ? REMOVED_MANAGED_REMEDY : REMOVED_REMEDY);
 }
 
+/* The invariants of replicator_state.h that hold between any two steps. */
+static void assert_invariants(const replicator_t *self)
+{
+    uint64_t last = raft_log_last_index(&self->log);
+    assert(self->acked_term <= self->open && self->open <= self->fence);
+    /* A fence ends leading and following at once (rules 1 to 3). */
+    assert(self->lead == 0 || (self->lead == self->fence && self->lead == self->open));
+    assert(self->leader == 0 || (self->lead == 0 && self->open == self->fence));
+    assert(self->lead != 0 || self->follower_count == 0);
+    assert(self->lead == 0 || !replicator_is_marking(self));
+    assert(self->durable <= self->written && self->written <= last);
+    assert(self->log.base_index <= self->commit && self->commit <= last);
+    /* A crash must not leave the store ahead of the log. */
+    assert(self->delivered <= self->commit && self->delivered <= self->durable);
+    assert(self->applied <= self->delivered);
+    assert(self->forwarded.indexed <= self->forwarded.count);
+}
+
 static void end_of_burst(replicator_t *self, outbox_t *out)
 {
+    assert_invariants(self);
     replicator_check_stall(self, out);
     if (self->pause_round &&
         (!self->lead || replicator_confirmed_round(self) >= self->pause_round)) {
@@ -206,6 +226,7 @@ static void end_of_burst(replicator_t *self, outbox_t *out)
     metrics_set(self->metrics, METRIC_MEMORY_LOG, replicator_log_memory(self) + self->held.bytes);
     metrics_set(self->metrics, METRIC_PROPOSALS_PENDING,
                 self->pending.count + self->forwarded.count);
+    assert_invariants(self);
 }
 
 static void replicator_step(void *context, const step_in_t *in, outbox_t *out)

@@ -9,6 +9,8 @@
 void replicator_append(replicator_t *self, const entry_t *entry)
 {
     assert(self->open == self->fence && entry->term > 0 && entry->term <= self->open); /* S7 */
+    assert(self->lead == 0 || entry->term == self->lead);
+    assert(!replicator_is_marking(self));
     raft_log_append(&self->log, entry);
     replicator_note_time(self, entry->time_ms);
     self->unapplied_bytes += bytes_len(entry->payload);
@@ -20,6 +22,8 @@ void replicator_append(replicator_t *self, const entry_t *entry)
 void replicator_cut(replicator_t *self, uint64_t from)
 {
     assert(from > self->commit && self->commit >= self->delivered); /* S2 */
+    assert(self->lead == 0); /* Raft paper, figure 3, Leader Append-Only */
+    assert(from > self->match);
     assert(!replicator_is_marking(self));
     uint64_t configuration = raft_log_configuration(&self->log)->index;
     self->unapplied_bytes -= raft_log_bytes_above(&self->log, from - 1);
@@ -68,6 +72,7 @@ void replicator_write_log(replicator_t *self, outbox_t *out)
 
 void replicator_on_log_durable(replicator_t *self, const msg_log_durable_t *notice, outbox_t *out)
 {
+    assert(notice->lsn <= self->lsn);
     size_t done = 0;
     for (; done < self->inflight_count && self->inflight[done].lsn <= notice->lsn; done++) {
         const inflight_t *record = &self->inflight[done];

@@ -10,6 +10,7 @@
 
 bool replicator_heard_leader(replicator_t *self, const msg_peer_t *peer, outbox_t *out)
 {
+    assert(peer->content->term == self->open && self->open == self->fence); /* rule 2 */
     if (self->lead || (self->leader && self->leader != peer->member)) {
         replicator_complain(self, peer, "ignored a message from a second leader in the same term",
                             out); /* S1 */
@@ -270,6 +271,7 @@ static void acknowledge(replicator_t *self, outbox_t *out)
 
 static void acknowledge_heartbeat(replicator_t *self, outbox_t *out)
 {
+    assert(self->open == self->fence); /* a round is confirmed only in the open term (S6) */
     peer_msg_t *answer = peer_msg_new(PEER_HB_ACK, self->open);
     answer->u.heartbeat.round = self->round_seen;
     answer->u.heartbeat.clock_ms = wall_clock_ms(&self->cfg.clock);

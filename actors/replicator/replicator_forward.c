@@ -86,6 +86,7 @@ static bool has_room(const replicator_t *self, const outbox_t *out)
 void replicator_forward(replicator_t *self, batch_t *batch, outbox_t *out)
 {
     assert(self->leader && self->open == self->fence);
+    assert(batch->from != ACTOR_PEER); /* only its origin can tell whether a forward was lost */
     size_t sent = 0;
     while (sent < batch->count && has_room(self, out)) {
         sent += send_some(self, batch, batch->items + sent, batch->count - sent, out);
@@ -354,6 +355,7 @@ void replicator_on_forward(replicator_t *self, const msg_peer_t *peer, outbox_t 
 /* One answer for all that came in a burst. */
 void replicator_taken(replicator_t *self, const batch_t *batch)
 {
+    assert(self->lead != 0 && batch->from == ACTOR_PEER);
     origin_t *origin = origin_of(self, batch->member, batch->incarnation);
     origin->acked_id = batch->id;
     origin->acked_index = raft_log_last_index(&self->log);

@@ -26,6 +26,7 @@ bool replicator_is_alive(const replicator_t *self, const progress_t *follower)
 
 void replicator_renew_followers(replicator_t *self)
 {
+    assert(self->lead != 0);
     const configuration_t *configuration = &self->configuration;
     progress_t *renewed = xcalloc(configuration->count + 1, sizeof *renewed);
     size_t count = 0;
@@ -69,6 +70,7 @@ void replicator_begin_leading(replicator_t *self)
 /* The highest number that a quorum of the voters has reached, given this member's own. */
 static uint64_t count_quorum(replicator_t *self, uint64_t own, uint64_t (*of)(const progress_t *))
 {
+    assert(self->lead != 0);
     size_t voters = 0;
     if (replicator_is_voter(self)) {
         self->counted[voters++] = own;
@@ -134,6 +136,8 @@ void replicator_advance_commit(replicator_t *self)
     uint64_t alone_until = replicator_alone_until(self);
     index = index > alone_until ? index : alone_until;
     if (index >= self->lead_first) {
+        /* Raft paper, 5.4.2: only an entry of the leader's own term is committed by counting. */
+        assert(index <= self->commit || raft_log_at(&self->log, index)->term == self->lead);
         replicator_raise_commit(self, index);
     }
 }
@@ -239,6 +243,8 @@ static uint64_t committed_there(const replicator_t *self, const progress_t *foll
 
 static void send_heartbeat(replicator_t *self, progress_t *follower, outbox_t *out)
 {
+    assert(self->lead != 0 && self->lead == self->fence);
+    assert(follower->round <= self->round);
     follower->round_sent = self->round; /* if it is lost, the next heartbeat repeats it */
     if (!outbox_room(out, ACTOR_PEER)) {
         metrics_add(self->metrics, METRIC_HEARTBEAT_FAILURES, 1);

@@ -217,6 +217,9 @@ static bool leaves_only_repairs(const replicator_t *self, uint64_t removed)
 
 void replicator_append_configuration(replicator_t *self, const bytes_t *configuration)
 {
+    /* Raft dissertation, 4.1: one change at a time, and only after a commit in this term. */
+    assert(self->lead != 0 && self->commit >= self->lead_first && is_committed(self));
+    assert(self->free_readers == 0);
     entry_t entry = {.index = raft_log_last_index(&self->log) + 1,
                      .term = self->lead,
                      .type = ENTRY_CONFIGURATION,

@@ -37,7 +37,11 @@ static size_t count_before_term(const replicator_t *self, uint64_t term)
 static void drop_first(replicator_t *self, size_t count)
 {
     pending_queue_t *queue = &self->forwarded;
+    assert(count <= queue->count);
     for (size_t i = 0; i < count; i++) {
+        /* Each proof covers a prefix only if the queue is in the order of sending. */
+        assert(i == 0 || open_at(self, i - 1)->id <= open_at(self, i)->id);
+        assert(i == 0 || open_at(self, i - 1)->term <= open_at(self, i)->term);
         self->forwarded_bytes -= open_at(self, i)->bytes;
     }
     queue->count -= count;

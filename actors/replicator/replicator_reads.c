@@ -28,6 +28,7 @@ enum { ROUND_PATIENCE_US = 1000 };
 static void answer_member(replicator_t *self, const waiting_read_t *read, uint64_t index,
                           api_error_t error, outbox_t *out)
 {
+    assert(error || self->lead != 0);
     peer_msg_t *answer = peer_msg_new(PEER_READ_FWD_AT, self->open);
     answer->u.read = (peer_read_t){.id = read->read_id, .index = index, .error = error};
     replicator_say(read->member, &answer, out);
@@ -36,6 +37,8 @@ static void answer_member(replicator_t *self, const waiting_read_t *read, uint64
 static void answer_read(replicator_t *self, const waiting_read_t *read, uint64_t index,
                         api_error_t error, outbox_t *out)
 {
+    /* Raft dissertation, 6.4: a leader knows the commit index once it has committed an entry of its term. */
+    assert(error || self->lead == 0 || (index == self->commit && index >= self->lead_first));
     if (read->member) {
         answer_member(self, read, index, error, out);
         return;
@@ -74,6 +77,9 @@ void replicator_fail_reads(replicator_t *self, api_error_t error, outbox_t *out)
 
 static void wait_for(replicator_t *self, const waiting_read_t *read)
 {
+    /* A read waits for a round, or a question, that begins after it has arrived (S6). */
+    assert(read->round > (self->lead ? self->round : self->asked_id));
+    assert(self->read_count == 0 || self->reads[self->read_count - 1].round <= read->round);
     self->reads =
         xgrow(self->reads, &self->read_capacity, self->read_count + 1, sizeof *self->reads);
     self->reads[self->read_count++] = *read;

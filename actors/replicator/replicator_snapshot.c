@@ -68,6 +68,7 @@ static bool has_free_transfer(const replicator_t *self, const progress_t *follow
 
 void replicator_send_snapshot(replicator_t *self, progress_t *follower, outbox_t *out)
 {
+    assert(self->lead != 0);
     if (!replicator_is_alive(self, follower) || self->is_in_repair) {
         return; /* it would be built for nobody, or of what nobody should have */
     }
@@ -253,6 +254,7 @@ static void send_mark(replicator_t *self, outbox_t *out)
 {
     const msg_snap_t *snap = &self->install.snap;
     assert(self->open == self->fence && snap->log_term <= self->open); /* S7 */
+    assert(self->lead == 0 && snap->index > self->commit);             /* S2 */
     msg_t *msg = msg_new(MSG_SNAP_MARK);
     msg->u.snap_mark = (msg_snap_mark_t){
         .lsn = ++self->lsn,

@@ -10,6 +10,7 @@ void replicator_raise_commit(replicator_t *self, uint64_t index)
         return;
     }
     assert(index <= raft_log_last_index(&self->log));
+    assert(!replicator_is_marking(self));
     self->commit = index;
     metrics_set(self->metrics, METRIC_PROPOSALS_COMMITTED, self->commit);
 }

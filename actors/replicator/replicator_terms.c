@@ -82,6 +82,7 @@ void replicator_on_fence(replicator_t *self, const msg_fence_t *fence, outbox_t 
 
 void replicator_on_open(replicator_t *self, uint64_t term)
 {
+    assert(term <= self->fence); /* election fences a term before it opens it */
     if (term == self->fence && self->open < term) {
         self->open = term;
         self->match = 0;
@@ -102,7 +103,8 @@ void replicator_on_lead(replicator_t *self, const msg_term_t *won, outbox_t *out
         replicator_report(self, MSG_RESIGNED, term, self->cfg.member_id, out);
         return;
     }
-    replicator_lose_leader(self, out); /* nobody: else two would lead the term */
+    replicator_lose_leader(self, out);   /* nobody: else two would lead the term */
+    replicator_drop_snapshot(self, out); /* its mark would replace a leader's log */
     self->lead = term;
     self->led = term;
     self->lead_first = raft_log_last_index(&self->log) + 1;

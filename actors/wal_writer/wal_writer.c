@@ -361,6 +361,7 @@ static bytes_t *encode_batch(wal_writer_t *self, const plan_t *plan)
         .records = plan->records,
     };
     self->chain = wal_batch_seal(data, &batch, self->seed, self->chain);
+    assert(self->position + size <= self->segment_bytes); /* a batch never spans segments */
     self->position += size;
     return encoded;
 }
@@ -399,6 +400,7 @@ static uint64_t purge(wal_writer_t *self)
 
 static void start_write(wal_writer_t *self, outbox_t *out)
 {
+    assert(!self->is_writing);
     plan_t plan = plan_batch(self);
     /* What was applied and flushed is committed, even if no batch said so yet. */
     raise_commit(self, self->flushed);

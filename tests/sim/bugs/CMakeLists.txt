@@ -1,6 +1,7 @@
 # Planted bugs that the simulator must find; README.md lists them. sim_bug_NAME is the simulator with the patched files
 # linked ahead of the product's libraries.
 add_compile_options(-O1 -g1)
+add_compile_options(-DNDEBUG -w) # an assertion beside the bug would stop the run before the simulator's rule can
 add_link_options(-Wl,--strip-debug) # halves the time of these links
 file(GLOB patches CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.patch)
 foreach(patch ${patches})

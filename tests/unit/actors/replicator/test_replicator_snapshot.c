@@ -231,7 +231,8 @@ TEST(the_log_is_not_kept_for_who_has_caught_up_or_is_gone)
         hear_done(repl, id, 2, 51, false);
         uint64_t last = 51;
         if (gone) {
-            for (uint64_t passed = 0; passed <= LIMIT_SNAPSHOT_SILENCE_US; passed += REPL_HEARTBEAT_US) {
+            for (uint64_t passed = 0; passed <= LIMIT_SNAPSHOT_SILENCE_US;
+                 passed += REPL_HEARTBEAT_US) {
                 repl_advance(repl, REPL_HEARTBEAT_US);
             }
         } else {
@@ -566,6 +567,20 @@ TEST(nobody_leads_while_the_mark_is_on_its_way)
     repl_clear(repl);
     repl_lead(repl, 6); /* afterwards it may */
     assert_int_equal(repl_position(repl).last_index, 61);
+    repl_destroy(&repl);
+}
+
+/* After a disk was rolled back, another member can lead the term that this one has just won. */
+TEST(a_new_leader_drops_the_transfer_that_it_was_taking)
+{
+    repl_t *repl = follower();
+    hear_meta(repl, 2, 20, 60, 3);
+    expect_take(repl, 20, 60);
+    repl_tell(repl, MSG_LEAD, 4);
+    expect_drop(repl, 20);
+    hear_received(repl, 20, 60);
+    repl_expect_none(repl, ACTOR_WAL_WRITER, MSG_SNAP_MARK);
+    assert_int_equal(repl_position(repl).last_term, 4);
     repl_destroy(&repl);
 }
 
