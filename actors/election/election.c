@@ -493,7 +493,7 @@ static void assert_invariants(const election_t *self)
     assert(self->led_term <= self->term);
     assert((phase == LEADING) == (self->leader == self->cfg.member_id));
     assert(phase != LEADING || self->led_term == self->term);
-    /* A candidate has voted for itself, and a pre-candidate has changed nothing (Raft paper, 5.2; dissertation, 9.6). */
+    /* A candidate has voted for itself, and a pre-vote changes nothing (Raft paper, 5.2; dissertation, 9.6). */
     assert((phase != STANDING && phase != LEADING) || self->vote == self->cfg.member_id);
     assert(phase != STANDING || self->ballot.term == self->term);
     assert(phase != POLLING || self->ballot.term == self->term + 1);
