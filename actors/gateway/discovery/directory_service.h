@@ -3,7 +3,7 @@
  * the directory. */
 #pragma once
 
-#include "actors/gateway/discovery/address.h"
+#include "messages/services/address.h"
 #include "messages/services/instance_set.h"
 #include "messages/services/layout_map.h"
 

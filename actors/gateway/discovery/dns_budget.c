@@ -1,9 +1,9 @@
 #include "actors/gateway/discovery/dns_budget.h"
 
-#include "actors/gateway/discovery/address.h"
 #include "base/containers/table.h"
 #include "messages/limits.h"
 #include "base/time/time_units.h"
+#include "messages/services/address.h"
 
 enum { V4_BYTES = 4, V4_NETWORK_BYTES = 3, V6_NETWORK_BYTES = 8 };
 

@@ -4,8 +4,8 @@
  * Clients choose these names, so they stay out of net/name_cache_shell.h, where they could evict the members' names. */
 #pragma once
 
-#include "actors/gateway/discovery/address.h"
 #include "messages/limits.h"
+#include "messages/services/address.h"
 
 typedef struct dns_hosts dns_hosts_t;
 

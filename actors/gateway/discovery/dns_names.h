@@ -13,9 +13,9 @@
 
 #include <ldns/ldns.h>
 
-#include "actors/gateway/discovery/address.h"
 #include "actors/gateway/discovery/directory.h"
 #include "actors/gateway/discovery/dns_filter.h"
+#include "messages/services/address.h"
 
 enum { DNS_NAME_BYTES_MAX = 255, DNS_ADDRESS_LABEL_BYTES = 33 };
 

@@ -6,6 +6,7 @@
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/services/address.h"
 #include "messages/services/service_instance.h"
 
 enum {
@@ -251,10 +252,15 @@ static bool is_replaced(const service_record_t *record, const service_change_t *
     return false;
 }
 
-static slice_t without_port(const char *address)
+/* Unix sockets are all on their callers' host. Any other text without a host says nothing about its machine. */
+static bool is_same_host(const char *one, const char *other)
 {
-    const char *colon = strrchr(address, ':');
-    return colon ? slice(address, (size_t)(colon - address)) : slice_str(address);
+    address_t a = address_read(one);
+    address_t b = address_read(other);
+    if (a.host.len == 0) {
+        return (a.is_unix_socket && b.is_unix_socket) || strcmp(one, other) == 0;
+    }
+    return slice_equal(a.host, b.host);
 }
 
 /* A restarted worker usually has another port. So a registration on the same host since the last renewal of the expired
@@ -266,7 +272,7 @@ static bool claim_restart(service_record_t *record, const service_change_t *expi
         if (change->event == CHANGE_EVENT_REGISTERED &&
             change->create_revision > expiry->create_revision &&
             change->restart_ms > expiry->restart_ms &&
-            slice_equal(without_port(change->address), without_port(expiry->address))) {
+            is_same_host(change->address, expiry->address)) {
             change->restart_ms = 0;
             return true;
         }

@@ -2,9 +2,10 @@
 
 #include <stdlib.h>
 
-#include "actors/gateway/discovery/address.h"
+#include "base/text/host_port.h"
 #include "base/text/json_writer.h"
 #include "base/xalloc.h"
+#include "messages/services/address.h"
 
 static const char metadata_label[] = "__meta_quoral_metadata_";
 
@@ -32,9 +33,7 @@ static bool append_target(const instance_t *instance, buf_t *out)
     if (address.kind == ADDRESS_UNUSABLE || address.port == 0) {
         return false;
     }
-    bool is_v6 = address.kind == ADDRESS_IPV6;
-    buf_printf(out, is_v6 ? "[%.*s]:%u" : "%.*s:%u", (int)address.host.len,
-               (const char *)address.host.data, address.port);
+    host_port_append(out, address.host, address.port);
     return true;
 }
 

@@ -2,14 +2,12 @@
 
 #include <arpa/inet.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <strings.h>
 
+#include "messages/services/address.h"
 #include "messages/services/instance_set.h"
 
 #define ALNUM "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
-
-enum { PORT_DIGITS = 5, PORT_MAX = 65535 };
 
 int value_parse(slice_t name, value_t *out)
 {
@@ -29,83 +27,32 @@ int value_parse(slice_t name, value_t *out)
 
 /* ---- addresses ---- */
 
-/* Returns the host and port of an address such as "tcp://10.0.0.7:5555", "http://w1:80/path" or "[::1]:80". */
-static slice_t authority_of(const char *address)
-{
-    const char *scheme = strstr(address, "://");
-    const char *begin = scheme ? scheme + 3 : address;
-    return slice(begin, strcspn(begin, "/?#"));
-}
-
-/* Returns the length of the host including brackets, or 0 unless it is followed by nothing or by ":PORT". */
-static size_t host_len(slice_t authority)
-{
-    const uint8_t *data = authority.data;
-    size_t len = authority.len;
-    const uint8_t *end = len > 0 ? memchr(data, data[0] == '[' ? ']' : ':', len) : NULL;
-    size_t host = !end ? len : (size_t)(end - data) + (data[0] == '[');
-    return host == len || data[host] == ':' ? host : 0;
-}
-
-/* The wildcard addresses 0.0.0.0 and :: are only for listening, and proxies give them a special meaning. */
-static bool is_unspecified(const char *ip)
-{
-    struct in_addr v4;
-    struct in6_addr v6;
-    return (inet_pton(AF_INET, ip, &v4) == 1 && v4.s_addr == INADDR_ANY) ||
-           (inet_pton(AF_INET6, ip, &v6) == 1 && IN6_IS_ADDR_UNSPECIFIED(&v6));
-}
-
-static bool is_ip(const char *host)
-{
-    unsigned char address[sizeof(struct in6_addr)];
-    char inner[INET6_ADDRSTRLEN] = "";
-    size_t len = strlen(host);
-    if (host[0] != '[') {
-        return inet_pton(AF_INET, host, address) == 1 && !is_unspecified(host);
-    }
-    if (len > 2 && len - 2 < sizeof inner && host[len - 1] == ']') {
-        memcpy(inner, host + 1, len - 2);
-        inner[len - 2] = '\0';
-    }
-    return inet_pton(AF_INET6, inner, address) == 1 && !is_unspecified(inner);
-}
-
-/* Rejects names such as "0" and "127.1", which resolvers treat as addresses, and "unix", which would select a
- * socket. */
-static bool is_host_name(const char *host)
+/* Rejects names such as "0" and "127.1", which resolvers treat as addresses, "unix", which would select a socket, and
+ * names that look like an option. */
+static bool is_safe_name(const char *host)
 {
     struct in_addr number;
-    return strspn(host, ALNUM ".-_") == strlen(host) && strcspn(host, ".-") > 0 &&
-           inet_aton(host, &number) == 0 && strcasecmp(host, "unix") != 0;
+    return host[0] != '-' && inet_aton(host, &number) == 0 && strcasecmp(host, "unix") != 0;
 }
 
-static void read_host(const char *address, bool is_ip_only, char buffer[VALUE_BYTES])
+static void read_host(const char *text, bool is_ip_only, char buffer[VALUE_BYTES])
 {
-    slice_t authority = authority_of(address);
-    size_t len = host_len(authority);
-    if (len > 0 && len < VALUE_BYTES) {
-        memcpy(buffer, authority.data, len);
-        buffer[len] = '\0';
-        if (!is_ip(buffer) && (is_ip_only || !is_host_name(buffer))) {
-            buffer[0] = '\0';
-        }
+    address_t address = address_read(text);
+    if (address.kind == ADDRESS_UNUSABLE) {
+        return;
+    }
+    snprintf(buffer, VALUE_BYTES, address.kind == ADDRESS_IPV6 ? "[%.*s]" : "%.*s",
+             (int)address.host.len, (const char *)address.host.data);
+    if (address.kind == ADDRESS_NAME && (is_ip_only || !is_safe_name(buffer))) {
+        buffer[0] = '\0';
     }
 }
 
-static void read_port(const char *address, char buffer[VALUE_BYTES])
+static void read_port(const char *text, char buffer[VALUE_BYTES])
 {
-    slice_t authority = authority_of(address);
-    size_t host = host_len(authority);
-    slice_t port =
-        host > 0 && host < authority.len ? slice_skip(authority, host + 1) : slice_str("");
-    if (port.len > 0 && port.len <= PORT_DIGITS) {
-        memcpy(buffer, port.data, port.len);
-        buffer[port.len] = '\0';
-        unsigned long number = strtoul(buffer, NULL, 10);
-        if (strspn(buffer, "0123456789") != port.len || number < 1 || number > PORT_MAX) {
-            buffer[0] = '\0';
-        }
+    uint16_t port = address_read(text).port;
+    if (port) {
+        snprintf(buffer, VALUE_BYTES, "%u", port);
     }
 }
 

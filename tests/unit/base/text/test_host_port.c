@@ -1,4 +1,4 @@
-/* host_port. fuzz_pool_address covers it with arbitrary input. */
+/* host_port. fuzz_instance_address covers it with arbitrary input. */
 #include <stdlib.h>
 
 #include "base/prng.h"

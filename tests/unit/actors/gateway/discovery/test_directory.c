@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "actors/gateway/discovery/address.h"
 #include "actors/gateway/discovery/targets.h"
 #include "base/prng.h"
 #include "messages/limits.h"
+#include "messages/services/address.h"
 #include "tests/support/restore_removals.h"
 #include "tests/support/test.h"
 
@@ -113,38 +113,6 @@ TEST(updates_cannot_grow_far_beyond_the_memory_limit)
     assert_in_range(directory_bytes(directory), BYTES_MAX, BYTES_MAX + 2 * DIRECTORY_INSTANCE_BYTES);
     assert_int_equal(directory_instance_count(directory_at(directory, 0)) + directory_left_out(directory), COUNT);
     directory_destroy(&directory);
-}
-
-static void assert_address(const char *text, instance_address_kind_t kind, const char *host, uint16_t port)
-{
-    address_t address = address_read(text);
-    char found[300];
-    snprintf(found, sizeof found, "%.*s", (int)address.host.len, (const char *)address.host.data);
-    assert_int_equal(address.kind, kind);
-    if (kind != ADDRESS_UNUSABLE) {
-        assert_string_equal(found, host);
-        assert_int_equal(address.port, port);
-    }
-}
-
-TEST(an_address_is_read_in_all_its_spellings)
-{
-    assert_address("tcp://10.0.0.7:5555", ADDRESS_IPV4, "10.0.0.7", 5555);
-    assert_address("10.0.0.7:80", ADDRESS_IPV4, "10.0.0.7", 80);
-    assert_address("10.0.0.7", ADDRESS_IPV4, "10.0.0.7", 0);
-    assert_address("http://web1.example.com/a?b=:1", ADDRESS_NAME, "web1.example.com", 80);
-    assert_address("HTTPS://user:secret@web1:8443", ADDRESS_NAME, "web1", 8443);
-    assert_address("[::1]:5", ADDRESS_IPV6, "::1", 5);
-    assert_address("https://[::1]/", ADDRESS_IPV6, "::1", 443);
-    assert_address("::1", ADDRESS_IPV6, "::1", 0);
-    assert_address("host:70000", ADDRESS_NAME, "host", 0);
-    static const char *const nowhere[] = {
-        "",       "ipc:///run/x", "unix:///run/x", "tcp://*:5555", "0.0.0.0:1",
-        "[::]:1", "[::1",         "a..b:1",        ".a",           "a b:1",
-        "a.:1",   "inproc://",    "fe80::1%eth0"};
-    for (size_t i = 0; i < sizeof nowhere / sizeof *nowhere; i++) {
-        assert_address(nowhere[i], ADDRESS_UNUSABLE, "", 0);
-    }
 }
 
 static void assert_targets(directory_t *directory, const char *service, const char *expected)

@@ -279,6 +279,26 @@ TEST(a_restart_on_another_port_replaces_one_expired_instance_of_its_host)
     assert_string_equal(values(rig, "", "services", "expired"), "2 ");
 }
 
+TEST(only_the_hosts_of_two_addresses_decide_whether_one_replaces_the_other)
+{
+    static const char *const cases[][3] = {
+        {"http://10.0.1.1/", "http://10.0.1.2/", "1 "}, {"fd00::1", "fd00::2", "1 "},
+        {"/queue/1", "/queue/2", "1 "},                 {"http://h/", "http://h:81/", "0 "},
+        {"ipc:///run/1", "ipc:///run/2", "0 "},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        end(state);
+        begin(state);
+        rig_t *rig = *state;
+        put(rig, "a/lost", cases[i][0], "");
+        rig->now_ms += 60000;
+        put(rig, "a/new", cases[i][1], ",\"started_ms\":1766577660000");
+        rig->now_ms += 9000;
+        erase(rig, "a/lost", REMOVAL_EXPIRED);
+        assert_string_equal(values(rig, "", "services", "expired"), cases[i][2]);
+    }
+}
+
 TEST(an_expiry_degrades_a_service_until_it_is_replaced_or_old)
 {
     rig_t *rig = *state;

@@ -3,6 +3,7 @@
 
 #include "base/xalloc.h"
 #include "cli/service/render/template.h"
+#include "cli/service/render/value.h"
 #include "messages/limits.h"
 #include "messages/services/instance_set.h"
 #include "tests/support/test.h"
@@ -83,6 +84,21 @@ TEST(addresses_are_split)
     check("{{#service resize ready draining}}{{ip}}={{host}} {{port}},{{/service}}",
           "10.0.0.7=10.0.0.7 5555,10.0.0.8=10.0.0.8 80,[fd00::1]=[fd00::1] 80,");
     check("{{#service resize suspect}}{{host}}:{{port}}{{/service}}", "w4:81");
+}
+
+TEST(addresses_mean_the_same_as_in_dns_and_prometheus_targets)
+{
+    static const char *const cases[][3] = {
+        {"http://10.0.0.3/", "10.0.0.3", "80"}, {"https://web.test/api", "web.test", "443"},
+        {"http://u:1@web:2/", "web", "2"},      {"web.test.:80", "web.test.", "80"},
+        {"fd00::7", "[fd00::7]", ""},           {"ipc://socket", "", ""},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const quoral_instance_t instance = {.address = cases[i][0]};
+        char buffer[VALUE_BYTES];
+        assert_string_equal(value_read(&(value_t){.kind = VALUE_HOST}, &instance, buffer), cases[i][1]);
+        assert_string_equal(value_read(&(value_t){.kind = VALUE_PORT}, &instance, buffer), cases[i][2]);
+    }
 }
 
 TEST(weights_are_scaled_to_what_the_reader_takes)

@@ -1,5 +1,6 @@
 /* address: parses the address that an instance has registered, such as "tcp://10.0.0.7:5555", "10.0.0.7:80",
- * "http://web1.example.com/" or "[::1]:5". Pure. */
+ * "http://web1.example.com/" or "[::1]:5". DNS, Prometheus targets, templates and a service's health all use it, so
+ * that they agree on the host and the port. Pure. */
 #pragma once
 
 #include "base/slice.h"
@@ -13,6 +14,7 @@ typedef enum {
 
 typedef struct {
     instance_address_kind_t kind;
+    bool is_unix_socket;
     slice_t host;   /* points into the text; without brackets */
     uint8_t ip[16]; /* IPv4 uses the first four bytes */
     uint16_t port;  /* 0 = no port, and no default for the scheme */

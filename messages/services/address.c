@@ -1,11 +1,12 @@
-#include "actors/gateway/discovery/address.h"
+#include "messages/services/address.h"
 
 #include <arpa/inet.h>
 #include <strings.h>
 
 #include "base/containers/hash.h"
+#include "base/text/host_port.h"
 
-enum { PORT_MAX = 65535, NAME_BYTES_MAX = 253, LABEL_BYTES_MAX = 63 };
+enum { NAME_BYTES_MAX = 253, LABEL_BYTES_MAX = 63 };
 
 static slice_t until(slice_t text, const char *delimiters)
 {
@@ -14,18 +15,6 @@ static slice_t until(slice_t text, const char *delimiters)
         len++;
     }
     return slice(text.data, len);
-}
-
-static uint16_t read_port(slice_t text)
-{
-    uint32_t port = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.data[i] < '0' || text.data[i] > '9' || port > PORT_MAX) {
-            return 0;
-        }
-        port = port * 10 + (text.data[i] - '0');
-    }
-    return port <= PORT_MAX ? (uint16_t)port : 0;
 }
 
 static uint16_t default_port(slice_t scheme)
@@ -72,7 +61,10 @@ static instance_address_kind_t read_host(slice_t host, uint8_t ip[16])
     if (inet_pton(AF_INET6, text, ip) == 1) {
         return memcmp(ip, any, sizeof any) == 0 ? ADDRESS_UNUSABLE : ADDRESS_IPV6;
     }
-    return address_is_host_name(host) ? ADDRESS_NAME : ADDRESS_UNUSABLE;
+    /* A final dot makes a name absolute. */
+    slice_t name = slice(host.data, host.len - slice_ends_with(host, slice_str(".")));
+    return host.len <= NAME_BYTES_MAX && address_is_host_name(name) ? ADDRESS_NAME
+                                                                    : ADDRESS_UNUSABLE;
 }
 
 /* Returns the text after "://", or all of it if there is no scheme. Sets *scheme to the part before "://". */
@@ -91,24 +83,17 @@ address_t address_read(const char *text)
 {
     slice_t scheme;
     slice_t rest = until(skip_scheme(slice_str(text), &scheme), "/?#");
+    if (slice_equal(scheme, slice_str("ipc")) || slice_equal(scheme, slice_str("unix"))) {
+        return (address_t){.host = slice(text, 0), .is_unix_socket = true};
+    }
     slice_t user = until(rest, "@");
     if (user.len < rest.len) {
         rest = slice_skip(rest, user.len + 1);
     }
-    bool has_brackets = rest.len > 0 && rest.data[0] == '[';
-    rest = has_brackets ? slice_skip(rest, 1) : rest;
-    address_t self = {.host = until(rest, has_brackets ? "]" : ":")};
-    if (has_brackets && self.host.len == rest.len) {
-        return self;
-    }
-    slice_t port = slice_skip(rest, self.host.len + has_brackets);
-    if (!has_brackets && port.len > 0 && memchr(port.data + 1, ':', port.len - 1)) {
-        self.host = rest; /* IPv6 without brackets has no port */
-        port = slice_skip(rest, rest.len);
-    }
+    host_port_t parts = host_port_parse(rest);
+    address_t self = {.host = parts.host,
+                      .port = parts.port.len > 0 ? parts.port_number : default_port(scheme)};
     self.kind = read_host(self.host, self.ip);
-    self.port =
-        port.len > 1 && port.data[0] == ':' ? read_port(slice_skip(port, 1)) : default_port(scheme);
     return self;
 }
 
