@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "cli/endpoints.h"
@@ -38,8 +39,7 @@ typedef struct {
 static void add_candidates(strings_t *list, const char *host, const strings_t *ports)
 {
     for (size_t i = 0; i < ports->n; i++) {
-        char *url = xasprintf(strchr(host, ':') ? "https://[%s]:%s" : "https://%s:%s", host,
-                              ports->items[i]);
+        char *url = host_port_join("https", host, ports->items[i]);
         if (!strings_contain(list->items, list->n, url)) {
             strings_add(list, url);
         }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "cli/hints.h"
 #include "cli/leader.h"
@@ -157,7 +158,7 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obsta
     obstacles->is_closed |= rc == 0 && member && port == 0;
     if (port > 0) {
         const char *host = client.unix_socket ? "localhost" : client.host;
-        native = xasprintf(strchr(host, ':') ? "tcp://[%s]:%u" : "tcp://%s:%u", host, port);
+        native = host_port_join_number("tcp", host, port);
     }
     quoral__member_response__free_unpacked(member, NULL);
     grpc_endpoint_deinit(&client);

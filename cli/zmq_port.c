@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "client/grpc/grpc_endpoint.h"
 #include "client/native/connection/client_port_shell.h"
@@ -15,10 +16,8 @@ client_port_kind_t zmq_port_kind(const char *endpoint)
     if (grpc_endpoint_parse(endpoint, &parsed) != 0) {
         return CLIENT_PORT_UNKNOWN;
     }
-    bool is_ipv6 = !parsed.unix_socket && strchr(parsed.host, ':') != NULL;
     char *address = parsed.unix_socket ? xasprintf("ipc://%s", parsed.path)
-                                       : xasprintf(is_ipv6 ? "tcp://[%s]:%s" : "tcp://%s:%s",
-                                                   parsed.host, parsed.port);
+                                       : host_port_join("tcp", parsed.host, parsed.port);
     client_port_kind_t kind = client_port_identify(address, ANSWER_MS);
     free(address);
     grpc_endpoint_deinit(&parsed);

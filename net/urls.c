@@ -54,18 +54,10 @@ static bool has_control_or_blank(const char *text)
 /* "host:port", with brackets around an IPv6 address, as Go's net.SplitHostPort has it. False = it has another form. */
 static bool split_host(slice_t text, slice_t *host, slice_t *port)
 {
-    bool is_bracketed = slice_starts_with(text, slice_str("["));
-    const uint8_t *end = text.len ? memchr(text.data, is_bracketed ? ']' : ':', text.len) : NULL;
-    if (!end) {
-        return false;
-    }
-    *host = slice(text.data + is_bracketed, (size_t)(end - text.data) - is_bracketed);
-    *port = slice_skip(text, (size_t)(end - text.data) + is_bracketed);
-    if (!slice_starts_with(*port, slice_str(":"))) {
-        return false;
-    }
-    *port = slice_skip(*port, 1);
-    return !has_any(*port, ":[]") && !has_any(*host, "[]");
+    host_port_t parts = host_port_parse(text);
+    *host = parts.host;
+    *port = parts.port;
+    return parts.has_port && !has_any(*port, "[]") && !has_any(*host, "[]");
 }
 
 static char *refuse(const char *rule, slice_t text)

@@ -38,8 +38,8 @@ typedef struct {
 
 static void append_endpoint(buf_t *list, const char *scheme, const char *host, unsigned port)
 {
-    buf_printf(list, strchr(host, ':') ? "%s%s://[%s]:%u" : "%s%s://%s:%u", list->len ? "," : "",
-               scheme, host, port);
+    buf_printf(list, "%s%s://", list->len ? "," : "", scheme);
+    host_port_append(list, slice_str(host), port);
 }
 
 /* Returns NULL, or what is wrong with the entry. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/tls/tls_issue.h"
@@ -118,10 +119,8 @@ char *members_yaml_check(const members_yaml_t *self)
 
 static void print_url(const named_member_t *member, int port, buf_t *out)
 {
-    int len = (int)strcspn(member->hosts, ",");
-    bool is_ipv6 = memchr(member->hosts, ':', (size_t)len) != NULL;
-    buf_printf(out, "https://%s%.*s%s:%d", is_ipv6 ? "[" : "", len, member->hosts,
-               is_ipv6 ? "]" : "", port);
+    buf_text(out, "https://");
+    host_port_append(out, slice(member->hosts, strcspn(member->hosts, ",")), (unsigned)port);
 }
 
 static void print_security(const char *side, buf_t *out)

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 
 /* Schemes are written in any case (RFC 3986, section 3.1). */
@@ -45,36 +46,23 @@ static int parse_host_port(const char *text, grpc_endpoint_t *self)
         return GRPC_ENDPOINT_CHARACTER;
     }
     char *authority = xstrndup(text, size);
-    const char *host = authority;
-    bool bare_ipv6 = false;
-    char *colon = strrchr(authority, ':');
-    size_t host_size = colon != NULL ? (size_t)(colon - authority) : 0;
-    if (authority[0] == '[') { /* [::1]:2379 */
-        if (host_size < 2 || authority[host_size - 1] != ']') {
-            colon = NULL;
-        }
-        host++;
-        host_size -= 2;
-    } else if (colon != NULL && memchr(authority, ':', host_size) != NULL) {
-        colon = NULL;
-        bare_ipv6 = true;
-    }
+    host_port_t parts = host_port_parse(slice_str(authority));
+    const char *port = (const char *)parts.port.data;
+    bool bare_ipv6 = !parts.has_port && authority[0] != '[' && strchr(authority, ':');
     bool only_digits = size > 0 && strspn(authority, "0123456789") == size;
-    int outcome = colon == NULL && bare_ipv6       ? GRPC_ENDPOINT_NO_BRACKETS
-                  : only_digits                    ? GRPC_ENDPOINT_NO_HOST
-                  : colon == NULL || colon[1] == 0 ? GRPC_ENDPOINT_NO_PORT
-                  : !is_port(colon + 1)            ? GRPC_ENDPOINT_BAD_PORT
-                                                   : 0;
+    int outcome = bare_ipv6             ? GRPC_ENDPOINT_NO_BRACKETS
+                  : only_digits         ? GRPC_ENDPOINT_NO_HOST
+                  : parts.port.len == 0 ? GRPC_ENDPOINT_NO_PORT
+                  : !is_port(port)      ? GRPC_ENDPOINT_BAD_PORT
+                                        : 0;
     if (outcome != 0) {
         free(authority);
         return outcome;
     }
     /* An empty host is this machine, as for Go's dialler. */
-    self->host = host_size == 0 ? xstrdup("localhost") : xmemdup(host, host_size + 1);
-    if (host_size != 0) {
-        self->host[host_size] = 0;
-    }
-    self->port = xstrdup(colon + 1);
+    self->host =
+        parts.host.len == 0 ? xstrdup("localhost") : xstrndup(parts.host.data, parts.host.len);
+    self->port = xstrdup(port);
     self->tls_name = xstrdup(self->host);
     self->authority = authority;
     return 0;

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <stdlib.h>
 
+#include "base/text/host_port.h"
 #include "net/http/websocket.h"
 #include "base/text/go_quote.h"
 #include "base/xalloc.h"
@@ -30,17 +31,6 @@ static bool is_listed(const char *list, slice_t wanted)
 
 /* ---- names ---- */
 
-/* Strips the port, and the brackets around an IPv6 address. */
-static slice_t host_name(slice_t host)
-{
-    const uint8_t *end = host.len ? memrchr(host.data, ':', host.len) : NULL;
-    if (host.len > 0 && host.data[0] == '[') {
-        end = memchr(host.data, ']', host.len);
-        return end ? slice(host.data + 1, (size_t)(end - host.data) - 1) : host;
-    }
-    return end ? slice(host.data, (size_t)(end - host.data)) : host;
-}
-
 static bool is_address(slice_t name)
 {
     char text[INET6_ADDRSTRLEN];
@@ -63,7 +53,7 @@ static bool ends_with(slice_t name, const char *end)
  * name without a dot or under these reserved domains. */
 static bool is_trusted_host(const http_access_t *self, slice_t host)
 {
-    slice_t name = host_name(host);
+    slice_t name = host_port_parse(host).host;
     return is_address(name) || (name.len > 0 && !memchr(name.data, '.', name.len)) ||
            ends_with(name, ".localhost") || ends_with(name, ".local") ||
            ends_with(name, ".internal") || ends_with(name, ".home.arpa") ||
@@ -159,7 +149,7 @@ http_access_verdict_t http_access_check(const http_access_t *self,
 {
     bool accepts_any_host = !self->hosts || !*self->hosts || is_listed(self->hosts, slice_str("*"));
     if (!request->is_secure && !accepts_any_host &&
-        !is_listed(self->hosts, host_name(request->host))) {
+        !is_listed(self->hosts, host_port_parse(request->host).host)) {
         return ACCESS_WRONG_HOST;
     }
     if (is_cross_site(request)) {
@@ -186,7 +176,7 @@ slice_t http_access_origin(const http_access_t *self, const http_access_request_
 char *http_access_reason(http_access_verdict_t verdict, const http_access_request_t *request)
 {
     bool is_host = verdict == ACCESS_WRONG_HOST;
-    slice_t named = is_host ? host_name(request->host) : request->origin;
+    slice_t named = is_host ? host_port_parse(request->host).host : request->origin;
     char *name = go_quoted(named.data, named.len);
     char *text =
         is_host

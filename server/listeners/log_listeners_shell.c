@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 
 void log_listeners_deinit(log_listeners_t *self)
@@ -31,9 +32,8 @@ static char *local_address(int fd)
         (void)getnameinfo(&address.any, len, host, sizeof host, port, sizeof port,
                           NI_NUMERICHOST | NI_NUMERICSERV);
     }
-    return address.any.sa_family == AF_UNIX    ? xstrdup(address.file.sun_path)
-           : address.any.sa_family == AF_INET6 ? xasprintf("[%s]:%s", host, port)
-                                               : xasprintf("%s:%s", host, port);
+    return address.any.sa_family == AF_UNIX ? xstrdup(address.file.sun_path)
+                                            : host_port_join(NULL, host, port);
 }
 
 static void log_address(log_t *log, const char *text, int fd)

@@ -8,6 +8,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/text/host_port.h"
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -164,8 +165,7 @@ char *port_handover_request(const url_t *url)
     if (url_is_unix(url)) {
         return NULL;
     }
-    char *request =
-        xasprintf(strchr(url->host, ':') ? "http://[%s]:%s" : "http://%s:%s", url->host, url->port);
+    char *request = host_port_join("http", url->host, url->port);
     char *refusal = NULL;
     uint64_t deadline_us = clock_monotonic_us() + LIMIT_PORT_HANDOVER_US;
     for (long offset = REQUEST_PORT_OFFSET; offset <= PUBLISH_PORT_OFFSET; offset++) {

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "base/text/go_quote.h"
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/hosts.h"
@@ -18,11 +19,6 @@ typedef struct {
     const char *name, *scheme, *host;
     unsigned long port;
 } founder_entry_t;
-
-char *founders_format_url(const char *scheme, const char *host, const char *port)
-{
-    return xasprintf(strchr(host, ':') ? "%s://[%s]:%s" : "%s://%s:%s", scheme, host, port);
-}
 
 static bool is_address(const char *host)
 {
@@ -136,7 +132,7 @@ static void store(const founder_entry_t *entries, size_t count, urls_t *urls, ch
     char *texts[LIMIT_MEMBERS];
     for (size_t i = 0; i < count; i++) {
         char *port = xasprintf("%lu", entries[i].port);
-        texts[i] = founders_format_url(entries[i].scheme, entries[i].host, port);
+        texts[i] = host_port_join(entries[i].scheme, entries[i].host, port);
         free(port);
     }
     char *error = urls_parse_each(urls, (const char *const *)texts, count);
@@ -214,7 +210,7 @@ void founders_append(char **list_p, const char *text)
 void founders_add_host(urls_t *urls, const url_t *model, const char *host)
 {
     char *before = urls_text(urls);
-    char *url = founders_format_url(model->scheme, host, model->port);
+    char *url = host_port_join(model->scheme, host, model->port);
     char *list = xasprintf("%s%s%s", before, *before ? "," : "", url);
     free(urls_parse(urls, list));
     free(list);

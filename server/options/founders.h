@@ -18,7 +18,5 @@ void founders_append(char **list_p, const char *text);
  * Otherwise it has the name of its host, where either of the two may be shortened to its first DNS label. */
 const url_t *founders_find_name(const urls_t *urls, char *const *names, const char *name);
 
-/* Returns SCHEME://HOST:PORT, with brackets around an IPv6 address. The caller frees it. */
-char *founders_format_url(const char *scheme, const char *host, const char *port);
 /* Adds the URL that has this host, and the scheme and port of `model`. Does nothing if the list is full. */
 void founders_add_host(urls_t *urls, const url_t *model, const char *host);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "actors/gateway/discovery/dns.h"
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
 #include "base/time/time_units.h"
@@ -38,9 +39,8 @@ static char *check_addresses(const char *text, urls_t *out)
     }
     for (size_t i = 0; i < out->count; i++) {
         url_t *url = &out->items[i];
-        bool is_v6 = strchr(url->host, ':') != NULL;
         free(url->text);
-        url->text = xasprintf(is_v6 ? "[%s]:%s" : "%s:%s", url->host, url->port);
+        url->text = host_port_join(NULL, url->host, url->port);
     }
     reason = urls_check_bind(out);
     for (size_t i = 0; i < out->count && !reason; i++) {

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
 
@@ -39,11 +40,9 @@ static void show_as_zmq(urls_t *urls)
 {
     for (size_t i = 0; i < urls->count; i++) {
         url_t *url = &urls->items[i];
-        bool is_v6 = strchr(url->host, ':') && !url_is_unix(url);
         free(url->text);
-        url->text = url_is_unix(url)
-                        ? xasprintf("ipc://%s", url->host)
-                        : xasprintf(is_v6 ? "tcp://[%s]:%s" : "tcp://%s:%s", url->host, url->port);
+        url->text = url_is_unix(url) ? xasprintf("ipc://%s", url->host)
+                                     : host_port_join("tcp", url->host, url->port);
     }
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/memory/secret.h"
 #include "base/text/go_quote.h"
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "net/hosts.h"
 #include "server/options/founders.h"
@@ -161,7 +162,7 @@ static char *default_advertised(flag_set_t *flags, const options_t *self)
     for (size_t i = 0; i < listeners->count; i++) {
         const url_t *url = &listeners->items[i];
         char *text = !url_is_unix(url) && url_host_is_any(url->host)
-                         ? founders_format_url(url->scheme, host, url->port)
+                         ? host_port_join(url->scheme, host, url->port)
                          : xstrdup(url->text);
         buf_printf(&list, "%s%s", i ? "," : "", text);
         free(text);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/containers/table.h"
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -48,8 +49,7 @@ static uint64_t hash_address(const attempts_t *self, slice_t address)
     enum { NETWORK_BYTES = 8 };
     struct in6_addr ip;
     char text[INET6_ADDRSTRLEN] = "";
-    bool has_brackets = address.len > 1 && address.data[0] == '[';
-    slice_t host = has_brackets ? slice(address.data + 1, address.len - 2) : address;
+    slice_t host = host_port_parse(address).host;
     if (host.len > 0 && host.len < sizeof text) {
         memcpy(text, host.data, host.len);
     }

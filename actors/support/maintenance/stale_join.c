@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "base/buf.h"
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 
@@ -126,11 +127,9 @@ static char *format_entry(const join_list_t *list, const member_t *member)
         if (list->has_names && member->name[0] && !strpbrk(member->name, ",=")) {
             buf_printf(&entry, "%s=", member->name);
         }
-        bool has_port = strcmp(url->port, "2380") != 0;
-        buf_printf(&entry, has_port && strchr(url->host, ':') ? "[%s]" : "%s", url->host);
-        if (has_port) {
-            buf_printf(&entry, ":%s", url->port);
-        }
+        char *address = host_port_join(NULL, url->host, url->port);
+        buf_text(&entry, strcmp(url->port, "2380") == 0 ? url->host : address);
+        free(address);
     }
     urls_deinit(&urls);
     return entry.len ? buf_take_text(&entry) : NULL;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/containers/table.h"
+#include "base/text/host_port.h"
 #include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "messages/actor/msg.h"
@@ -102,13 +103,7 @@ static void free_rows(table_t *table)
 /* Removes the port or the connection's number, and the brackets of an IPv6 address. */
 static slice_t host_of(slice_t client)
 {
-    size_t len = client.len;
-    while (len > 0 && client.data[len - 1] != ':' && client.data[len - 1] != '#') {
-        len--;
-    }
-    slice_t host = slice(client.data, len ? len - 1 : client.len);
-    bool has_brackets = host.len > 2 && host.data[0] == '[' && host.data[host.len - 1] == ']';
-    return has_brackets ? slice(host.data + 1, host.len - 2) : host;
+    return host_port_parse(slice_take_until(&client, '#')).host;
 }
 
 /* Returns the length of the next longer prefix, or `len` if there is none. Prefixes end in '/' or ':'. A key without

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 
 static const char *after(const char *text, const char *prefix)
@@ -15,8 +16,10 @@ char *endpoint_of(const char *url)
 {
     const char *rest = after(url, "http://");
     if (rest) {
-        const char *port = strrchr(rest, ':');
-        return port && port > rest && port[1] ? xasprintf("tcp://%s", rest) : NULL;
+        host_port_t parts;
+        bool is_complete = host_port_split(slice_str(rest), &parts) &&
+                           (parts.host.len > 0 || parts.has_brackets) && parts.port.len > 0;
+        return is_complete ? xasprintf("tcp://%s", rest) : NULL;
     }
     if (endpoint_is_encrypted(url)) {
         return xstrdup(url);
@@ -42,7 +45,8 @@ char *endpoint_at(const char *url, const char *address)
         return endpoint;
     }
     free(endpoint);
-    const char *port = strrchr(url, ':');
-    return *address ? xasprintf(strchr(address, ':') ? "tcp://[%s]%s" : "tcp://%s%s", address, port)
-                    : NULL;
+    host_port_t parts;
+    return *address && host_port_split(slice_str(url), &parts)
+               ? host_port_join("tcp", address, (const char *)parts.port.data)
+               : NULL;
 }

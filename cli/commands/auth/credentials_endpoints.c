@@ -3,6 +3,7 @@
 #include <poll.h>
 #include <stdlib.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "cli/commands/auth/credentials.h"
 #include "cli/commands/cluster/cluster.h"
@@ -79,12 +80,17 @@ static Quoral__EndpointsResponse *fetch_stored(const cli_t *cli)
 static char *find_native(cli_t *cli, const Quoral__EndpointsResponse *stored, uint64_t id,
                          const char *url)
 {
-    const char *host = strstr(url, "://");
-    const char *host_end = strrchr(url, ':');
-    for (size_t i = 0; stored && host && host_end > host && i < stored->n_endpoints; i++) {
-        const char *port = strrchr(stored->endpoints[i]->url, ':');
-        if (stored->endpoints[i]->id == id && port) {
-            return xasprintf("tcp%.*s%s", (int)(host_end - host), host, port);
+    const char *mark = strstr(url, "://");
+    host_port_t client;
+    bool has_port = mark && host_port_split(slice_str(mark + strlen("://")), &client);
+    for (size_t i = 0; stored && has_port && i < stored->n_endpoints; i++) {
+        host_port_t native;
+        if (stored->endpoints[i]->id == id &&
+            host_port_split(slice_str(stored->endpoints[i]->url), &native)) {
+            buf_t endpoint = {0};
+            buf_text(&endpoint, "tcp://");
+            host_port_append(&endpoint, client.host, native.port_number);
+            return buf_take_text(&endpoint);
         }
     }
     return native_learn_endpoint(cli, url);

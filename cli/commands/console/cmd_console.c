@@ -10,6 +10,7 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/console/console_relay.h"
@@ -56,9 +57,9 @@ static char *make_link(console_t *self, const url_t *url)
     buf_append(&self->prefix, "/", sizeof "/");
     /* The link never says "localhost": browsers would try ::1 first, where another user may listen on the same port. */
     bool is_any = url_host_is_any(url->host);
-    bool is_v6 = !is_any && strchr(host, ':');
-    self->link = xasprintf("http://%s%s%s:%s%s", is_v6 ? "[" : "", is_any ? "127.0.0.1" : host,
-                           is_v6 ? "]" : "", port, (const char *)self->prefix.data);
+    char *origin = host_port_join("http", is_any ? "127.0.0.1" : host, port);
+    self->link = xasprintf("%s%s", origin, (const char *)self->prefix.data);
+    free(origin);
     if (is_any || !endpoints_is_local(url->text)) {
         fputs("Warning: --listen is not a loopback address, and the browser's connection is not "
               "encrypted. In a container, publish the port on 127.0.0.1 only.\n",

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 
 enum { LINE_BYTES = 512, WORD_DIGITS = 8 };
@@ -150,7 +151,7 @@ static char *find_open_address(uint16_t port, pid_t program)
         bool is_wildcard = strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
         if ((is_wildcard && !listeners.has_loopback) ||
             belongs_to(program, listeners.open[i].inode)) {
-            address = xasprintf(strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, port);
+            address = host_port_join_number(NULL, host, port);
         }
     }
     free(listeners.open);

@@ -1,6 +1,7 @@
 #include "cli/service/bridge/bridge_path.h"
 
 #include "base/text/digit.h"
+#include "base/text/host_port.h"
 #include "net/http/http_target.h"
 #include "net/url_syntax.h"
 
@@ -38,15 +39,12 @@ static bool is_under(slice_t path, slice_t base)
 /* Removes the port from `host`, and returns it. Returns 0 if it is invalid. */
 static uint16_t take_port(slice_t *host)
 {
-    const uint8_t *colon = host->len ? memrchr(host->data, ':', host->len) : NULL;
-    if (!colon || host->data[host->len - 1] == ']') {
+    host_port_t parts = host_port_parse(*host);
+    if (!parts.has_port) {
         return 80;
     }
-    uint64_t port = 0;
-    size_t len = (size_t)(colon - host->data);
-    bool is_valid = http_length(slice_skip(*host, len + 1), &port) && port <= UINT16_MAX;
-    host->len = len;
-    return is_valid ? (uint16_t)port : 0;
+    host->len -= parts.port.len + 1;
+    return parts.port_number;
 }
 
 static slice_t to_address(slice_t name)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/text/host_port.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/connection/client_dial.h"
@@ -325,11 +326,13 @@ bool client_feeds_url(const client_member_t *member, const char *endpoint,
                  rest ? rest : member->publish_url);
         return true;
     }
-    const char *colon = strrchr(endpoint, ':');
-    if (member->publish_port == 0 || strncmp(endpoint, "tcp://", 6) != 0 || colon < endpoint + 6) {
+    host_port_t parts;
+    if (member->publish_port == 0 || strncmp(endpoint, "tcp://", 6) != 0 ||
+        !host_port_split(slice_str(endpoint + 6), &parts)) {
         return false;
     }
-    int len = snprintf(url, CLIENT_FEEDS_URL_BYTES, "%.*s:%u", (int)(colon - endpoint), endpoint,
-                       (unsigned)member->publish_port);
+    int len =
+        snprintf(url, CLIENT_FEEDS_URL_BYTES, "%.*s%u", (int)(strlen(endpoint) - parts.port.len),
+                 endpoint, (unsigned)member->publish_port);
     return len < CLIENT_FEEDS_URL_BYTES;
 }

@@ -4,6 +4,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/digit.h"
+#include "base/text/host_port.h"
 #include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "messages/endpoint_list.h"
@@ -13,10 +15,11 @@ enum { ENDPOINT_BYTES_MAX = 256 };
 /* < 0: it has no host and port. */
 static long port_of(const char *address)
 {
-    const char *colon = strrchr(address, ':');
-    size_t digits = colon ? strspn(colon + 1, "0123456789") : 0;
-    bool has_port = colon > address && digits >= 1 && digits <= 5 && colon[1 + digits] == '\0';
-    return has_port ? strtol(colon + 1, NULL, 10) : -1;
+    host_port_t parts;
+    bool has_port = host_port_split(slice_str(address), &parts) &&
+                    (parts.host.len > 0 || parts.has_brackets) && parts.port.len >= 1 &&
+                    parts.port.len <= 5;
+    return has_port ? digits_value(parts.port.data, parts.port.len, 10) : -1;
 }
 
 /* In any case: RFC 3986, section 3.1. */

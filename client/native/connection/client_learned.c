@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/text/host_port.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
@@ -11,23 +12,16 @@
 /* Accepts only a host and a port, because libzmq gives other characters a meaning, such as a source address. */
 static bool is_valid_url(const char *url)
 {
-    if (strncmp(url, "tcp://", strlen("tcp://")) != 0) {
+    host_port_t parts;
+    if (strncmp(url, "tcp://", strlen("tcp://")) != 0 ||
+        !host_port_split(slice_str(url + strlen("tcp://")), &parts)) {
         return false;
     }
-    const char *host = url + strlen("tcp://");
-    bool is_ipv6 = host[0] == '[';
-    size_t len = is_ipv6 ? strspn(host + 1, DIGITS "abcdefABCDEF:.")
-                         : strspn(host, DIGITS "abcdefghijklmnopqrstuvwxyz"
-                                               "ABCDEFGHIJKLMNOPQRSTUVWXYZ._-");
-    const char *separator = is_ipv6 ? "]:" : ":";
-    const char *rest = host + is_ipv6 + len;
-    if (len == 0 || strncmp(rest, separator, strlen(separator)) != 0) {
-        return false;
-    }
-    const char *digits = rest + strlen(separator);
-    size_t count = strspn(digits, DIGITS);
-    long port = count <= 5 && digits[count] == '\0' ? strtol(digits, NULL, 10) : 0;
-    return port >= 1 && port <= UINT16_MAX;
+    const char *allowed = parts.has_brackets ? DIGITS "abcdefABCDEF:."
+                                             : DIGITS "abcdefghijklmnopqrstuvwxyz"
+                                                      "ABCDEFGHIJKLMNOPQRSTUVWXYZ._-";
+    return parts.host.len > 0 && strspn((const char *)parts.host.data, allowed) == parts.host.len &&
+           parts.port_number != 0;
 }
 
 static bool fits(slice_t text, size_t max)

@@ -1,11 +1,13 @@
 #include "client/native/connection/client_lookup_shell.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/queue.h>
 #include <unistd.h>
 
+#include "base/text/host_port.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "client/native/client_thread_shell.h"
@@ -96,12 +98,24 @@ static const char *target_of(const char *url)
     return semicolon ? semicolon + 1 : url + strlen("tcp://");
 }
 
+/* The URL has a port. */
+static host_port_t split_target(const char *url)
+{
+    host_port_t parts;
+    bool has_port = host_port_split(slice_str(target_of(url)), &parts);
+    assert(has_port);
+    return parts;
+}
+
 static char *host_of(const char *url)
 {
-    const char *text = target_of(url);
-    size_t len = (size_t)(strrchr(text, ':') - text);
-    bool is_bracketed = len >= 2 && text[0] == '[' && text[len - 1] == ']';
-    return is_bracketed ? xstrndup(text + 1, len - 2) : xstrndup(text, len);
+    slice_t host = split_target(url).host;
+    return xstrndup(host.data, host.len);
+}
+
+static const char *port_of(const char *url)
+{
+    return (const char *)split_target(url).port.data;
 }
 
 bool client_lookup_is_needed(const char *url)
@@ -125,8 +139,10 @@ char *client_lookup_to_url(const char *url, const struct addrinfo *addresses, si
             if ((item->ai_family == AF_INET6) == is_ipv6 && index-- == 0 &&
                 getnameinfo(item->ai_addr, item->ai_addrlen, host, sizeof host, NULL, 0,
                             NI_NUMERICHOST) == 0) {
-                return xasprintf(is_ipv6 ? "%.*s[%s]%s" : "%.*s%s%s", (int)(target_of(url) - url),
-                                 url, host, strrchr(url, ':'));
+                char *target = host_port_join(NULL, host, port_of(url));
+                char *numeric = xasprintf("%.*s%s", (int)(target_of(url) - url), url, target);
+                free(target);
+                return numeric;
             }
         }
     }
@@ -327,7 +343,7 @@ client_lookup_t *client_lookup_new(const char *host, const char *port,
 client_lookup_t *client_lookup_url(const char *url, struct addrinfo **addresses_p)
 {
     char *host = host_of(url);
-    client_lookup_t *self = client_lookup_new(host, strrchr(url, ':') + 1, addresses_p);
+    client_lookup_t *self = client_lookup_new(host, port_of(url), addresses_p);
     free(host);
     return self;
 }
@@ -335,7 +351,7 @@ client_lookup_t *client_lookup_url(const char *url, struct addrinfo **addresses_
 client_lookup_t *client_lookup_refresh(const char *url)
 {
     char *host = host_of(url);
-    client_lookup_t *self = start(host, parse_port(strrchr(url, ':') + 1), -1);
+    client_lookup_t *self = start(host, parse_port(port_of(url)), -1);
     free(host);
     return self;
 }

@@ -8,6 +8,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/text/host_port.h"
 #include "base/time/time_units.h"
 #include "base/xalloc.h"
 #include "client/native/api/client_shell.h"
@@ -254,10 +255,9 @@ static const char *dial_next(client_pool_links_t *self, client_pool_link_t *link
         return "cannot resolve the host name";
     }
     link->next = address->ai_next;
-    bool is_ipv6 = address->ai_family == AF_INET6;
     memcpy(&link->peer.address, address->ai_addr, address->ai_addrlen);
     link->peer.size = address->ai_addrlen;
-    return connect_to(self, link, xasprintf(is_ipv6 ? "tcp://[%s]:%s" : "tcp://%s:%s", host, port));
+    return connect_to(self, link, host_port_join("tcp", host, port));
 }
 
 static const char *start(client_pool_links_t *self, client_pool_link_t *link)

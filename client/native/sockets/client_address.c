@@ -19,8 +19,7 @@ static bool split_tcp(const char *address, host_port_t *out)
     return has_scheme(address, "tcp://") && host_port_split(slice_str(address + SCHEME_BYTES), out);
 }
 
-/* Returns the text after the last colon of a tcp:// address, or NULL if there is none. */
-static const char *port_of(const char *address)
+const char *client_address_port(const char *address)
 {
     host_port_t parts;
     return split_tcp(address, &parts) ? (const char *)parts.port.data : NULL;
@@ -87,16 +86,15 @@ const char *client_address_problem(const char *address)
 char *client_address_registered(const char *bound, const char *given, const char *host,
                                 const char *directory)
 {
-    const char *port = port_of(bound);
+    const char *port = client_address_port(bound);
     if (given) {
-        const char *given_port = port_of(given);
+        const char *given_port = client_address_port(given);
         return port && given_port && strcmp(given_port, "*") == 0
                    ? xasprintf("%.*s%s", (int)(given_port - given), given, port)
                    : xstrdup(given);
     }
     if (host && client_address_is_wildcard(bound)) {
-        return strchr(host, ':') ? xasprintf("tcp://[%s]:%s", host, port)
-                                 : xasprintf("tcp://%s:%s", host, port);
+        return host_port_join("tcp", host, port);
     }
     /* A path that starts with "@" is in the abstract namespace. */
     if (has_scheme(bound, "ipc://") && !strchr("/@", bound[SCHEME_BYTES])) {

@@ -13,6 +13,8 @@ bool client_address_is_loopback(const char *url);
 bool client_address_is_ipv6(const char *address);
 /* Returns the host of a tcp:// address without brackets, or NULL for any other address. The caller frees it. */
 char *client_address_host(const char *address);
+/* Returns the text after the last colon of a tcp:// address, or NULL if there is none. */
+const char *client_address_port(const char *address);
 
 /* Returns the address to register for a socket whose ZMQ_LAST_ENDPOINT is `bound`. The caller frees it.
  *

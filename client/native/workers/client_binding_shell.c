@@ -26,8 +26,8 @@ static bool starts_with(const char *text, const char *prefix)
 
 static bool has_any_port(const char *endpoint)
 {
-    const char *port = strrchr(endpoint, ':');
-    return port && (strcmp(port, ":*") == 0 || strcmp(port, ":0") == 0);
+    const char *port = client_address_port(endpoint);
+    return port && (strcmp(port, "*") == 0 || strcmp(port, "0") == 0);
 }
 
 /* Leaves *value unchanged if the variable is unset or empty. Returns false after setting quoral_error. */
@@ -39,7 +39,8 @@ static bool read_variable(const char *name, const char **value)
     }
     *value = text;
     /* libzmq would silently truncate a port above 65535. */
-    const char *port = starts_with(text, "tcp://") ? strrchr(text, ':') + 1 : "";
+    const char *port = client_address_port(text);
+    port = port ? port : "";
     bool is_number =
         port[0] && !port[strspn(port, "0123456789")] && strtoul(port, NULL, 10) <= UINT16_MAX;
     char *shown = redact(text);

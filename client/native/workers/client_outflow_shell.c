@@ -8,6 +8,7 @@
 #include <sys/un.h>
 #include <zmq.h>
 
+#include "base/text/host_port.h"
 #include "base/time/time_units.h"
 #include "client/native/workers/quoral_worker_shell.h"
 
@@ -20,7 +21,8 @@ static long bound_port(void *socket)
     size_t size = sizeof endpoint;
     bool is_tcp = zmq_getsockopt(socket, ZMQ_LAST_ENDPOINT, endpoint, &size) == 0 &&
                   strncmp(endpoint, "tcp://", strlen("tcp://")) == 0;
-    return is_tcp ? strtol(strrchr(endpoint, ':') + 1, NULL, 10) : 0;
+    host_port_t parts;
+    return is_tcp && host_port_split(slice_str(endpoint), &parts) ? parts.port_number : 0;
 }
 
 static bool has_local_port(int fd, long port)

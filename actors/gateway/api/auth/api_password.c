@@ -11,6 +11,7 @@
 #include "actors/gateway/api/auth/api_auth.h"
 #include "base/encoding/base64.h"
 #include "base/memory/secret.h"
+#include "base/text/host_port.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
@@ -72,10 +73,9 @@ static bytes_t *host_of(const api_t *self, const call_t *call)
 {
     bytes_t *address = api_address(self, call);
     slice_t text = bytes_slice(address);
-    const uint8_t *colon = text.len ? memrchr(text.data, ':', text.len) : NULL;
-    bool has_port = colon && (text.data[0] == '[' || memchr(text.data, ':', text.len) == colon);
+    host_port_t parts = host_port_parse(text);
     bytes_t *host =
-        has_port ? bytes_new(text.data, (size_t)(colon - text.data)) : bytes_ref(address);
+        parts.has_port ? bytes_new(text.data, text.len - parts.port.len - 1) : bytes_ref(address);
     bytes_unref(&address);
     return host;
 }

@@ -6,6 +6,7 @@
 #include "actors/gateway/api/core/core_private.h"
 #include "actors/gateway/api/load_estimates.h"
 #include "actors/gateway/api/request_keys.h"
+#include "base/text/host_port.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 
@@ -80,13 +81,6 @@ load_sketch_t *api_load_sketch(const api_t *self)
 
 /* ---- the source of a call ---- */
 
-static bool has_port(slice_t address)
-{
-    const uint8_t *colon = memchr(address.data, ':', address.len);
-    return colon && (address.data[0] == '[' ||
-                     !memchr(colon + 1, ':', address.len - (size_t)(colon + 1 - address.data)));
-}
-
 /* Unix sockets have no port. The connection's number then tells clients apart. */
 static void cache_address(api_t *self, const call_t *call)
 {
@@ -99,7 +93,7 @@ static void cache_address(api_t *self, const call_t *call)
     buf_t *text = &load->scratch;
     buf_clear(text);
     self->sink.address(self->sink.context, call->id, text);
-    if (text->len && !has_port(buf_slice(text))) {
+    if (text->len && !host_port_parse(buf_slice(text)).has_port) {
         buf_printf(text, "#%" PRIu64, connection);
     }
     if (text->len) {

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
 #include "net/urls.h"
@@ -30,9 +31,7 @@ static char *endpoint_of(const Quoral__ConfigurationMember *member)
         urls_t urls = {0};
         char *error = urls_parse_each(&urls, (const char *const *)&member->client_urls[i], 1);
         if (!error && !url_is_unix(urls.items) && !url_host_is_any(urls.items->host)) {
-            const char *host = urls.items->host;
-            endpoint = strchr(host, ':') ? xasprintf("tcp://[%s]:%u", host, member->native_port)
-                                         : xasprintf("tcp://%s:%u", host, member->native_port);
+            endpoint = host_port_join_number("tcp", urls.items->host, member->native_port);
         }
         free(error);
         urls_deinit(&urls);
