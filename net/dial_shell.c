@@ -14,6 +14,7 @@
 #include "base/time/clock_shell.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
+#include "net/connect_shell.h"
 #include "net/hosts_shell.h"
 #include "net/name_cache_shell.h"
 
@@ -77,34 +78,6 @@ void dial_grow_send_buffer(int fd)
 
 /* ---- connecting ---- */
 
-/* Returns 0 once the socket is connected, or else an errno value. */
-static int wait_connected(int fd, uint64_t end_us)
-{
-    struct pollfd polled = {.fd = fd, .events = POLLOUT};
-    int error = ETIMEDOUT;
-    socklen_t len = sizeof error;
-    if (poll(&polled, 1, clock_poll_ms(end_us)) > 0) {
-        (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len);
-    }
-    return error;
-}
-
-/* Connects to one address. Returns the socket, or -1 with an errno value in *error. */
-static int connect_to(const struct addrinfo *info, uint64_t timeout_us, int *error)
-{
-    int fd = socket(info->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    *error = 0;
-    if (fd < 0 || connect(fd, info->ai_addr, info->ai_addrlen) < 0) {
-        *error = fd >= 0 && errno == EINPROGRESS
-                     ? wait_connected(fd, clock_monotonic_us() + timeout_us)
-                     : errno;
-    }
-    if (*error && fd >= 0) {
-        close(fd);
-    }
-    return *error ? -1 : fd;
-}
-
 int dial(const char *address, const char *port, uint64_t timeout_us, char **why_p)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST};
@@ -114,13 +87,14 @@ int dial(const char *address, const char *port, uint64_t timeout_us, char **why_
         *why_p = xstrdup(gai_strerror(rc));
         return -1;
     }
-    int error = 0;
-    int fd = connect_to(found, timeout_us, &error);
+    int fd = connect_within(found->ai_addr, found->ai_addrlen,
+                            clock_poll_ms(clock_monotonic_us() + timeout_us));
+    *why_p = fd < 0 ? xstrdup(strerror(errno)) : NULL;
     freeaddrinfo(found);
-    *why_p = fd < 0 ? xstrdup(strerror(error)) : NULL;
-    if (fd >= 0) {
-        dial_set_socket_options(fd);
+    if (fd < 0) {
+        return -1;
     }
+    dial_set_socket_options(fd);
     return fd;
 }
 

@@ -15,6 +15,7 @@
 #include "base/text/go_value.h"
 #include "base/xalloc.h"
 #include "client/native/connection/client_lookup_shell.h"
+#include "net/connect_shell.h"
 #include "net/tls/tls_stream_shell.h"
 #include "base/time/time_units.h"
 
@@ -79,28 +80,12 @@ static bool resolve(service_probe_t *self, struct addrinfo **addresses_p)
     return *addresses_p || fail(self, "cannot resolve ", self->target.host);
 }
 
-/* If nothing listens on a local port in the ephemeral range, the kernel can connect a socket to itself. */
-static bool is_connected_to_itself(int fd)
+static bool wait_until_connected(service_probe_t *self, int fd, uint64_t end_us)
 {
-    struct sockaddr_storage here = {0};
-    struct sockaddr_storage there = {0};
-    socklen_t len = sizeof here;
-    return getsockname(fd, (struct sockaddr *)&here, &len) == 0 &&
-           getpeername(fd, (struct sockaddr *)&there, &len) == 0 && memcmp(&here, &there, len) == 0;
-}
-
-static bool connect_socket(service_probe_t *self, int fd, const struct addrinfo *address,
-                           uint64_t end_us)
-{
-    int error = connect(fd, address->ai_addr, address->ai_addrlen) == 0 ? 0 : errno;
-    if (error == EINPROGRESS) {
-        socklen_t len = sizeof error;
-        if (!wait_for(self, fd, POLLOUT, end_us, "connecting")) {
-            return false;
-        }
-        (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len);
+    if (!wait_for(self, fd, POLLOUT, end_us, "connecting")) {
+        return false;
     }
-    error = error == 0 && is_connected_to_itself(fd) ? ECONNREFUSED : error;
+    int error = connect_finish(fd);
     return error == 0 || fail(self, "cannot connect: ", strerror(error));
 }
 
@@ -121,12 +106,14 @@ static int connect_to(service_probe_t *self, struct addrinfo *addresses, uint16_
         }
         uint64_t now_us = clock_monotonic_us();
         uint64_t share_us = now_us < self->end_us ? (self->end_us - now_us) / left : 0;
-        int fd = socket(address->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-        if (fd >= 0 && connect_socket(self, fd, address, now_us + share_us)) {
+        int fd = connect_begin(address->ai_addr, address->ai_addrlen);
+        if (fd >= 0 && wait_until_connected(self, fd, now_us + share_us)) {
             return fd;
         }
         if (fd >= 0) {
             close(fd);
+        } else if (fd == CONNECT_FAILED) {
+            fail(self, "cannot connect: ", strerror(errno));
         } else if (errno != EAFNOSUPPORT) {
             fail(self, "cannot create a socket: ", strerror(errno));
         }

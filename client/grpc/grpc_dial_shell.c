@@ -1,14 +1,13 @@
 #include "client/grpc/grpc_dial_shell.h"
 
 #include <errno.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include "base/time/clock_shell.h"
+#include "net/connect_shell.h"
 
 enum { PATIENCE_US = 100000 }; /* how long a lookup may take before the last answer is used */
 
@@ -26,28 +25,18 @@ void grpc_dial_close(grpc_dial_t *self)
     grpc_dial_init(self);
 }
 
-static int connected(grpc_dial_t *self)
-{
-    int one = 1;
-    /* Fails on unix sockets, which need no such thing. */
-    (void)setsockopt(self->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-    return 0;
-}
-
 /* 0, GRPC_DIAL_PENDING, or -errno. */
 static int try_address(grpc_dial_t *self, const struct sockaddr *address, socklen_t size)
 {
     if (self->fd >= 0) {
         close(self->fd);
     }
-    self->fd = socket(address->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    self->fd = connect_begin(address, size);
     if (self->fd < 0) {
+        self->fd = -1;
         return -errno;
     }
-    if (connect(self->fd, address, size) == 0) {
-        return connected(self);
-    }
-    return errno == EINPROGRESS ? GRPC_DIAL_PENDING : -errno;
+    return address->sa_family == AF_UNIX ? 0 : GRPC_DIAL_PENDING;
 }
 
 static int failed(int error, const char **reason_p)
@@ -143,10 +132,6 @@ int grpc_dial_continue(grpc_dial_t *self, const char **reason_p)
     if (self->check_us) {
         return look_up(self, reason_p);
     }
-    int error = 0;
-    socklen_t size = sizeof error;
-    if (getsockopt(self->fd, SOL_SOCKET, SO_ERROR, &error, &size) != 0) {
-        error = errno;
-    }
-    return error == 0 ? connected(self) : try_next(self, error, reason_p);
+    int error = connect_finish(self->fd);
+    return error == 0 ? 0 : try_next(self, error, reason_p);
 }

@@ -24,7 +24,7 @@ list(REMOVE_ITEM used ${PROJECT_SOURCE_DIR}/base/encoding/scan.c ${PROJECT_SOURC
 add_library(quoral_own STATIC EXCLUDE_FROM_ALL ${own})
 add_library(quoral_used STATIC EXCLUDE_FROM_ALL ${used} ${PROJECT_SOURCE_DIR}/net/zmtp/zmtp.c
     ${PROJECT_SOURCE_DIR}/net/zmtp/curve_certificate.c ${PROJECT_SOURCE_DIR}/net/credentials_file.c
-    ${PROJECT_SOURCE_DIR}/net/credentials_file_shell.c)
+    ${PROJECT_SOURCE_DIR}/net/credentials_file_shell.c ${PROJECT_SOURCE_DIR}/net/connect_shell.c)
 foreach(library quoral_own quoral_used)
     target_include_directories(${library} BEFORE PRIVATE ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
     target_compile_definitions(${library} PRIVATE _GNU_SOURCE)

@@ -11,6 +11,7 @@
 
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
+#include "net/connect_shell.h"
 #include "net/urls.h"
 
 typedef struct {
@@ -60,30 +61,17 @@ static char *resolve_url(const reach_t *item, reach_address_t *target)
     return why;
 }
 
-/* Starts a connection and returns its socket. Returns -1 if the outcome is already known; *why is then set if it
- * failed. */
+/* Starts a connection and returns its socket. On failure, returns a negative number and sets *why. */
 static int start_connect(const reach_address_t *target, char **why)
 {
-    int fd = socket(target->address.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (fd >= 0 && connect(fd, (const struct sockaddr *)&target->address, target->len) == 0) {
-        close(fd);
-        return -1;
-    }
-    if (fd >= 0 && errno == EINPROGRESS) {
-        return fd;
-    }
-    *why = xstrdup(strerror(errno));
-    if (fd >= 0) {
-        close(fd);
-    }
-    return -1;
+    int fd = connect_begin((const struct sockaddr *)&target->address, target->len);
+    *why = fd < 0 ? xstrdup(strerror(errno)) : NULL;
+    return fd;
 }
 
 static void finish_connect(reach_t *item, struct pollfd *polled)
 {
-    int error = 0;
-    socklen_t len = sizeof error;
-    (void)getsockopt(polled->fd, SOL_SOCKET, SO_ERROR, &error, &len);
+    int error = connect_finish(polled->fd);
     item->why = error ? xstrdup(strerror(error)) : NULL;
     close(polled->fd);
     polled->fd = -1; /* poll() ignores it */

@@ -16,6 +16,7 @@
 
 #include "base/time/deadline.h"
 #include "cli/service/bridge/bridge_limits.h"
+#include "net/connect_shell.h"
 
 enum {
     CONNECT_MS = 100,     /* on loopback, only a full accept queue causes a wait */
@@ -42,26 +43,11 @@ static int close_with_error(int fd, int error)
 
 static int connect_to(const char *host, uint16_t port, int wait_ms)
 {
-    loopback_address_t there;
-    loopback_address_t here = {0};
-    int fd = bridge_address_parse_ip(host, port, &there) ? open_socket(&there) : -1;
-    if (fd < 0) {
-        return -1;
-    }
-    int error = connect(fd, &there.any, sizeof there) == 0 ? 0 : errno;
-    if (error == EINPROGRESS) {
-        error = ETIMEDOUT;
-        if (poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, wait_ms) > 0) {
-            (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error});
-        }
-    }
-    /* If nothing listens on an ephemeral port, a socket can connect to itself. A reset frees the port at once. */
-    if (error == 0 && getsockname(fd, &here.any, &(socklen_t){sizeof here}) == 0 &&
-        memcmp(&here.v6, &there.v6, sizeof here.v6) == 0) {
-        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
-        error = ECONNREFUSED;
-    }
-    return error ? close_with_error(fd, error) : fd;
+    loopback_address_t address;
+    int fd = bridge_address_parse_ip(host, port, &address)
+                 ? connect_within(&address.any, sizeof address, wait_ms)
+                 : -1;
+    return fd < 0 ? -1 : fd;
 }
 
 static int connect_to_host(const char *host, uint16_t port, int wait_ms)

@@ -10,6 +10,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "net/connect_shell.h"
+
 enum { PARTS = 16, READS = 4 /* per step */ };
 
 /* ---- addresses ---- */
@@ -62,21 +64,13 @@ void client_stream_close(client_stream_t *self)
 /* Starts a non-blocking connect. Returns false if it fails immediately. */
 static bool try_address(client_stream_t *self, const struct sockaddr *address, socklen_t size)
 {
-    self->fd = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (self->fd < 0) {
+    int fd = connect_begin(address, size);
+    if (fd == CONNECT_NO_SOCKET) {
         self->failure = CLIENT_STREAM_UNKNOWN;
-        return false;
     }
-    if (address->sa_family != AF_UNIX) {
-        const int one = 1;
-        setsockopt(self->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-    }
+    self->fd = fd < 0 ? -1 : fd;
     self->is_writer = true;
-    if (connect(self->fd, address, size) == 0 || errno == EINPROGRESS) {
-        return true;
-    }
-    close_fd(self);
-    return false;
+    return fd >= 0;
 }
 
 static bool try_next(client_stream_t *self)
@@ -132,9 +126,7 @@ static client_stream_event_t step_lookup(client_stream_t *self)
 
 static client_stream_event_t step_connect(client_stream_t *self)
 {
-    int error = 0;
-    socklen_t size = sizeof error;
-    if (self->fd < 0 || getsockopt(self->fd, SOL_SOCKET, SO_ERROR, &error, &size) != 0 || error) {
+    if (self->fd < 0 || connect_finish(self->fd) != 0) {
         close_fd(self);
         return try_next(self) ? CLIENT_STREAM_NOTHING : self->failure;
     }

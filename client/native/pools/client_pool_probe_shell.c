@@ -10,11 +10,12 @@
 #include <unistd.h>
 
 #include "base/xalloc.h"
+#include "net/connect_shell.h"
 #include "net/zmtp/zmtp.h"
 
 struct client_pool_probe {
-    int fd, epoll_fd;
-    bool is_unreachable;
+    int fd; /* negative if connecting has failed at once */
+    int epoll_fd;
     bool has_sent_version, has_sent_ready;
     uint8_t input[ZMTP_GREETING_BYTES + ZMTP_HEAD_BYTES_MAX + UINT8_MAX];
     size_t input_len;
@@ -39,16 +40,13 @@ bool client_pool_peer_of_ipc(const char *url, client_pool_peer_t *peer)
 client_pool_probe_t *client_pool_probe_new(const client_pool_peer_t *peer, int epoll_fd,
                                            uint64_t tag)
 {
-    int fd = socket(peer->address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0 && errno != EAFNOSUPPORT) {
+    int fd = connect_begin((const struct sockaddr *)&peer->address, peer->size);
+    if (fd == CONNECT_NO_SOCKET && errno != EAFNOSUPPORT) {
         return NULL;
     }
     client_pool_probe_t *self = xcalloc(1, sizeof *self);
     self->fd = fd;
     self->epoll_fd = epoll_fd;
-    self->is_unreachable =
-        fd < 0 || (connect(fd, (const struct sockaddr *)&peer->address, peer->size) != 0 &&
-                   errno != EINPROGRESS);
     struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLET, .data.u64 = tag};
     if (fd >= 0 && epoll_ctl(epoll_fd, EPOLL_CTL_ADD, fd, &event) != 0) {
         client_pool_probe_destroy(&self);
@@ -100,7 +98,7 @@ static bool finish_handshake(client_pool_probe_t *self, slice_t input)
 
 client_pool_probe_result_t client_pool_probe_advance(client_pool_probe_t *self)
 {
-    if (self->is_unreachable) {
+    if (self->fd < 0) {
         return CLIENT_POOL_PROBE_UNREACHABLE;
     }
     /* ZMTP 2.0 would take the rest of the greeting for a huge frame. */
@@ -112,6 +110,9 @@ client_pool_probe_result_t client_pool_probe_advance(client_pool_probe_t *self)
         if (errno != ECONNRESET && errno != EPIPE) {
             return CLIENT_POOL_PROBE_UNREACHABLE;
         }
+    }
+    if (!self->has_sent_version && connect_finish(self->fd) == ECONNREFUSED) {
+        return CLIENT_POOL_PROBE_UNREACHABLE;
     }
     self->has_sent_version = true;
     bool is_open = read_input(self);
