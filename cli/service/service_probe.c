@@ -127,27 +127,21 @@ static int connect_to(service_probe_t *self, struct addrinfo *addresses, uint16_
 static bool receive(service_probe_t *self, stream_t *stream, http_probe_t *http,
                     http_probe_result_t *result_p)
 {
-    uint8_t input[CHUNK_BYTES];
-    uint8_t text[CHUNK_BYTES];
-    ssize_t got = read(stream->fd, input, sizeof input);
-    if (got < 0) {
-        return errno == EAGAIN || errno == EINTR || fail(self, "cannot read: ", strerror(errno));
+    buf_t text = {0};
+    bool is_closed = stream_read(stream, &text) == STREAM_BROKEN;
+    int error = is_closed ? errno : 0;
+    if (text.len > 0) {
+        *result_p = http_probe_receive(http, buf_slice(&text));
     }
-    if (!stream->tls) {
-        *result_p =
-            got ? http_probe_receive(http, slice(input, (size_t)got)) : http_probe_closed(http);
-        return true;
+    buf_deinit(&text);
+    if (error) {
+        return fail(self, "cannot read: ", strerror(error));
     }
-    tls_session_receive(stream->tls, slice(input, (size_t)got));
-    for (size_t len = 0; (len = tls_session_read(stream->tls, text, sizeof text)) > 0;) {
-        *result_p =
-            *result_p == HTTP_PROBE_MORE ? http_probe_receive(http, slice(text, len)) : *result_p;
-    }
-    tls_state_t state = tls_session_state(stream->tls);
+    tls_state_t state = stream->tls ? tls_session_state(stream->tls) : TLS_OPEN;
     if (*result_p == HTTP_PROBE_MORE && state == TLS_FAILED) {
         return fail(self, "", tls_session_error(stream->tls));
     }
-    if (*result_p == HTTP_PROBE_MORE && (got == 0 || state == TLS_ENDED)) {
+    if (*result_p == HTTP_PROBE_MORE && (is_closed || state == TLS_ENDED)) {
         *result_p = http_probe_closed(http);
     }
     return true;

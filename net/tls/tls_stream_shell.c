@@ -13,6 +13,7 @@
 /* The plaintext that is encrypted at a time. It bounds the extra memory that TLS needs for a client that does not
  * read. */
 enum { CHUNK_BYTES = 65536 };
+enum { RECORD_BYTES = 16384 }; /* the most plaintext in one TLS record */
 
 /* `len` is the result of the system call. */
 static stream_result_t result_of(ssize_t len, size_t wanted, size_t *sent_p)
@@ -93,6 +94,26 @@ stream_result_t stream_write_parts(stream_t *self, const slice_t *parts, size_t 
         *taken_p += taken;
     }
     return result;
+}
+
+stream_result_t stream_read(stream_t *self, buf_t *out)
+{
+    uint8_t bytes[CHUNK_BYTES];
+    ssize_t got = read(self->fd, bytes, sizeof bytes);
+    if (got <= 0) {
+        errno = got < 0 ? errno : 0;
+        return errno == EAGAIN || errno == EINTR ? STREAM_BLOCKED : STREAM_BROKEN;
+    }
+    if (!self->tls) {
+        buf_append(out, bytes, (size_t)got);
+        return STREAM_DONE;
+    }
+    uint8_t text[RECORD_BYTES];
+    tls_session_receive(self->tls, slice(bytes, (size_t)got));
+    for (size_t len = 0; (len = tls_session_read(self->tls, text, sizeof text)) > 0;) {
+        buf_append(out, text, len);
+    }
+    return STREAM_DONE;
 }
 
 bool stream_has_too_much_output(const stream_t *self)

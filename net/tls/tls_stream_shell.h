@@ -1,5 +1,5 @@
-/* stream: a connected, non-blocking socket with optional TLS. Without TLS it is a thin wrapper around send(). Embedded
- * in its owner, which polls the socket with epoll. */
+/* stream: a connected, non-blocking socket with optional TLS. Without TLS it is a thin wrapper around send() and read().
+ * Embedded in its owner, which polls the socket with epoll. */
 #pragma once
 
 #include "net/tls/tls_session.h"
@@ -17,6 +17,10 @@ typedef enum {
     STREAM_BROKEN
 } stream_result_t;
 
+/* Reads from the socket once, and appends the plaintext to `out`, which may be nothing. Returns STREAM_BROKEN at the
+ * end of the connection, with errno set, or 0 if the peer has closed it. TLS can end or fail earlier
+ * (tls_session_state), and may have a response for stream_flush. */
+stream_result_t stream_read(stream_t *self, buf_t *out);
 /* Writes plaintext. Whatever the result, the first *taken_p bytes are consumed and must not be written again. */
 stream_result_t stream_write(stream_t *self, slice_t text, size_t *taken_p);
 /* stream_write_parts is like stream_write, for up to STREAM_PARTS_MAX buffers. */

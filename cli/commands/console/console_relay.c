@@ -101,25 +101,11 @@ static void on_dial(console_relay_t *self, int outcome, const char *reason)
 
 static void read_member(console_relay_t *self)
 {
-    uint8_t input[CHUNK_BYTES];
-    uint8_t text[CHUNK_BYTES];
-    tls_session_t *tls = self->upstream.tls;
-    ssize_t got = read(self->upstream.fd, input, sizeof input);
-    if (got <= 0) {
-        if (got == 0 || (errno != EAGAIN && errno != EINTR)) {
-            finish(self, "the connection was closed");
-        }
-        return;
-    }
-    if (tls) {
-        tls_session_receive(tls, slice(input, (size_t)got));
-        for (size_t len = 0; (len = tls_session_read(tls, text, sizeof text)) > 0;) {
-            byte_queue_append(&self->to_browser, text, len);
-        }
+    if (stream_read(&self->upstream, byte_queue_end(&self->to_browser)) == STREAM_BROKEN) {
+        finish(self, "the connection was closed");
     } else {
-        byte_queue_append(&self->to_browser, input, (size_t)got);
+        self->has_response |= byte_queue_len(&self->to_browser) > 0;
     }
-    self->has_response |= byte_queue_len(&self->to_browser) > 0;
 }
 
 static void write_member(console_relay_t *self)

@@ -4,14 +4,12 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include "base/buf.h"
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "client/grpc/grpc_dial_shell.h"
-#include "net/tls/tls_session.h"
+#include "net/tls/tls_stream_shell.h"
 
 static const char metric[] = "process_resident_memory_bytes";
 
@@ -45,102 +43,49 @@ static const char *dial(const cli_t *cli, grpc_dial_t *self, const grpc_endpoint
     return rc == 0 ? NULL : reason;
 }
 
-/* An HTTP connection, which uses TLS unless `tls` is NULL. */
-typedef struct {
-    const cli_t *cli;
-    grpc_dial_t dial;
-    tls_session_t *tls;
-} metrics_connection_t;
-
-/* Sends all bytes. Returns NULL or an error. */
-static const char *send_all(const metrics_connection_t *self, slice_t bytes)
+/* Sends the request, and reads until the server closes the connection. Returns NULL or an error. */
+static const char *exchange(const cli_t *cli, stream_t *stream, slice_t unsent, buf_t *page)
 {
-    while (bytes.len > 0) {
-        if (!wait_for(self->cli, self->dial.fd, POLLOUT)) {
-            return "no answer";
+    for (;;) {
+        tls_state_t state = stream->tls ? tls_session_state(stream->tls) : TLS_OPEN;
+        size_t taken = 0;
+        stream_result_t sent = state == TLS_OPEN && unsent.len
+                                   ? stream_write(stream, unsent, &taken)
+                                   : stream_flush(stream);
+        unsent = slice_skip(unsent, taken);
+        if (state == TLS_FAILED) {
+            return tls_session_error(stream->tls);
         }
-        ssize_t n = send(self->dial.fd, bytes.data, bytes.len, MSG_NOSIGNAL);
-        if (n < 0 && errno != EAGAIN && errno != EINTR) {
+        if (sent == STREAM_BROKEN) {
             return strerror(errno);
         }
-        bytes = slice_skip(bytes, n > 0 ? (size_t)n : 0);
+        if (!wait_for(cli, stream->fd, sent == STREAM_BLOCKED ? POLLOUT : POLLIN)) {
+            return "no answer";
+        }
+        if (stream_read(stream, page) == STREAM_BROKEN) {
+            return state == TLS_HANDSHAKING ? "closes the connection without an answer" : NULL;
+        }
     }
-    return NULL;
-}
-
-static const char *send_tls_output(const metrics_connection_t *self)
-{
-    slice_t bytes = tls_session_output(self->tls);
-    const char *reason = send_all(self, bytes);
-    tls_session_sent(self->tls, bytes.len);
-    return reason;
-}
-
-enum { CHUNK_BYTES = 16384 };
-
-/* Reads once and appends the plaintext to `page`. Sets *is_over_p at the end of the stream. Returns NULL or an
- * error. */
-static const char *receive(const metrics_connection_t *self, buf_t *page, bool *is_over_p)
-{
-    uint8_t chunk[CHUNK_BYTES];
-    if (!wait_for(self->cli, self->dial.fd, POLLIN)) {
-        return "no answer";
-    }
-    ssize_t got = read(self->dial.fd, chunk, sizeof chunk);
-    *is_over_p = got == 0 || (got < 0 && errno != EAGAIN && errno != EINTR);
-    if (got <= 0) {
-        return NULL;
-    }
-    if (self->tls == NULL) {
-        buf_append(page, chunk, (size_t)got);
-        return NULL;
-    }
-    size_t size = 0;
-    tls_session_receive(self->tls, slice(chunk, (size_t)got));
-    while ((size = tls_session_read(self->tls, buf_reserve(page, CHUNK_BYTES), CHUNK_BYTES)) > 0) {
-        buf_advance(page, size);
-    }
-    const char *reason = send_tls_output(self);
-    return tls_session_state(self->tls) == TLS_FAILED ? tls_session_error(self->tls) : reason;
-}
-
-static const char *handshake(const metrics_connection_t *self, buf_t *page)
-{
-    bool is_over = false;
-    const char *reason = send_tls_output(self);
-    while (reason == NULL && tls_session_state(self->tls) == TLS_HANDSHAKING) {
-        reason = receive(self, page, &is_over);
-        reason = reason == NULL && is_over ? "closes the connection without an answer" : reason;
-    }
-    return reason;
 }
 
 /* Fetches /metrics with HTTP/1.0, so that the server closes the connection after the page. Returns NULL, or an error
  * that the caller frees. */
 static char *fetch(const cli_t *cli, tls_files_t *tls, const grpc_endpoint_t *endpoint, buf_t *page)
 {
-    static const char request[] = "GET /metrics HTTP/1.0\r\n\r\n";
-    metrics_connection_t link = {.cli = cli};
-    grpc_dial_init(&link.dial);
-    const char *reason = dial(cli, &link.dial, endpoint);
+    grpc_dial_t link;
+    grpc_dial_init(&link);
+    const char *reason = dial(cli, &link, endpoint);
+    stream_t stream = {.fd = link.fd};
     if (reason == NULL && tls != NULL) {
-        link.tls = tls_session_connect_via(tls_files_context(tls), endpoint->tls_name,
-                                           cli->tls.name, TLS_HTTP1);
-        reason = handshake(&link, page);
+        stream.tls = tls_session_connect_via(tls_files_context(tls), endpoint->tls_name,
+                                             cli->tls.name, TLS_HTTP1);
     }
-    if (reason == NULL && tls != NULL) {
-        tls_session_write(link.tls, slice_str(request));
-        reason = send_tls_output(&link);
-    } else if (reason == NULL) {
-        reason = send_all(&link, slice_str(request));
-    }
-    bool is_over = false;
-    while (reason == NULL && !is_over) {
-        reason = receive(&link, page, &is_over);
+    if (reason == NULL) {
+        reason = exchange(cli, &stream, slice_str("GET /metrics HTTP/1.0\r\n\r\n"), page);
     }
     char *text = reason != NULL ? xstrdup(reason) : NULL;
-    tls_session_destroy(&link.tls);
-    grpc_dial_close(&link.dial);
+    tls_session_destroy(&stream.tls);
+    grpc_dial_close(&link);
     return text;
 }
 
