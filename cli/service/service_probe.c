@@ -36,6 +36,7 @@ struct service_probe {
      * which libquoral needs to reach the members. */
     client_lookup_t *lookup;
     char failure[192];
+    int status;
 };
 
 /* ---- waiting and failing; a function that returns false has stored the reason ---- */
@@ -193,6 +194,7 @@ static bool check(service_probe_t *self, struct addrinfo *addresses)
         uint8_t scratch[CHUNK_BYTES];
         stream_close(&stream, scratch, sizeof scratch);
     }
+    self->status = http.has_head ? http.response.status : 0;
     http_probe_deinit(&http);
     return result == HTTP_PROBE_PASSED;
 }
@@ -267,6 +269,7 @@ void service_probe_destroy(service_probe_t **self_p)
 void service_probe_start(service_probe_t *self)
 {
     self->end_us = clock_monotonic_us() + (uint64_t)self->timeout_ms * US_PER_MS;
+    self->status = 0;
     int error = pthread_create(&self->thread, NULL, run_check, self);
     self->has_thread = error == 0;
     if (error) {
@@ -282,4 +285,9 @@ const char *service_probe_take_result(service_probe_t *self)
     }
     join(self);
     return self->failure;
+}
+
+int service_probe_status(const service_probe_t *self)
+{
+    return self->status;
 }

@@ -17,3 +17,5 @@ void service_probe_start(service_probe_t *self);
 /* Takes the result of a finished check: "" if it passed, or else the reason, which is valid until the next check
  * starts. Returns NULL if there is no result to take. */
 const char *service_probe_take_result(service_probe_t *self);
+/* After a result has been taken, returns the HTTP status of that check's last response, or 0 if there was none. */
+int service_probe_status(const service_probe_t *self);

@@ -271,14 +271,13 @@ static bool lacks_plain_v2(const char *endpoint, int64_t timeout_ms)
     service_probe_t *probe = http_probe_parse_url(url, &target)
                                  ? NULL
                                  : service_probe_new(&target, true, timeout_ms, &error);
-    const char *result = "";
     if (probe) {
         service_probe_start(probe);
-        while (!(result = service_probe_take_result(probe))) {
+        while (!service_probe_take_result(probe)) {
             (void)poll(NULL, 0, POLL_MS);
         }
     }
-    bool is_missing = strcmp(result, "status 404") == 0;
+    bool is_missing = probe && service_probe_status(probe) == 404;
     service_probe_destroy(&probe);
     free(error);
     free(url);
