@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/file_shell.h"
 #include "base/xalloc.h"
 
 enum { LINKS_MAX = 40, MODE_BITS = 07777 }; /* LINKS_MAX is Linux's limit */
@@ -86,20 +87,11 @@ void atomic_file_deinit(atomic_file_t *self)
 
 bool atomic_file_equals(const atomic_file_t *self, slice_t content)
 {
-    int fd = open(self->path, O_RDONLY | O_CLOEXEC);
-    struct stat stat_of;
-    bool is_same = fd >= 0 && fstat(fd, &stat_of) == 0 && (size_t)stat_of.st_size == content.len;
-    size_t at = 0;
-    while (is_same && at < content.len) {
-        uint8_t piece[65536];
-        ssize_t got = read(fd, piece, sizeof piece);
-        is_same = got > 0 && (size_t)got <= content.len - at &&
-                  memcmp(piece, content.data + at, (size_t)got) == 0;
-        at += got > 0 ? (size_t)got : 0;
-    }
-    if (fd >= 0) {
-        close(fd);
-    }
+    buf_t stored = {0};
+    bool is_same =
+        file_read(self->path, content.len, FILE_ONLY_REGULAR, &stored).failure == FILE_OK &&
+        slice_equal(buf_slice(&stored), content);
+    buf_deinit(&stored);
     return is_same;
 }
 

@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <stdlib.h>
 
+#include "base/file_shell.h"
 #include "cli/environment.h"
 
 enum { REQUEST_BYTES_DEFAULT = 2 << 20 }; /* as in etcdctl */
@@ -52,6 +53,15 @@ int input_read_all(FILE *in, size_t bytes_max, buf_t *out)
 int input_read_line(FILE *in, size_t bytes_max, buf_t *out)
 {
     return read_until(in, '\n', bytes_max, out);
+}
+
+const char *input_read_file(const cli_t *cli, const char *path, size_t bytes_max, buf_t *out)
+{
+    if (strcmp(path, "-") != 0) {
+        return file_problem(file_read(path, bytes_max, FILE_MAY_BE_CUT, out));
+    }
+    int error = cli->in ? input_read_all(cli->in, bytes_max, out) : EBADF;
+    return error && error != EFBIG ? strerror(error) : NULL;
 }
 
 size_t input_request_bytes_max(const cli_t *cli)

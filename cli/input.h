@@ -9,6 +9,10 @@
 int input_read_all(FILE *in, size_t bytes_max, buf_t *out) __attribute__((warn_unused_result));
 /* The same for one line, including its newline, which is missing if the stream ends first. */
 int input_read_line(FILE *in, size_t bytes_max, buf_t *out) __attribute__((warn_unused_result));
+/* Appends a file, or standard input if `path` is "-". Returns NULL, or the borrowed reason for a failure. Of a file
+ * that is too large, it appends one byte more than `bytes_max`, so that the parser can explain the limit. */
+const char *input_read_file(const cli_t *cli, const char *path, size_t bytes_max, buf_t *out)
+    __attribute__((warn_unused_result));
 
 /* Returns --max-request-bytes, or else the default. It sees the flag's variable even before cli_configure, because
  * commands read their input first. */

@@ -1,11 +1,11 @@
 #include "cli/pki_files.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 #include <zmq.h>
 
+#include "base/file_shell.h"
 #include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "cli/atomic_file.h"
@@ -14,17 +14,8 @@
 
 char *pki_read(const char *path, size_t bytes_max, buf_t *content)
 {
-    FILE *file = fopen(path, "re");
-    if (!file) {
-        return xasprintf("%s: %s", path, strerror(errno));
-    }
-    size_t got = fread(buf_reserve(content, bytes_max), 1, bytes_max, file);
-    char *error = ferror(file)       ? xasprintf("%s: %s", path, strerror(errno))
-                  : got == bytes_max ? xasprintf("%s: the file is too large", path)
-                                     : NULL;
-    buf_advance(content, got);
-    fclose(file);
-    return error;
+    const char *problem = file_problem(file_read(path, bytes_max, 0, content));
+    return problem ? xasprintf("%s: %s", path, problem) : NULL;
 }
 
 char *pki_write(const char *dir, const char *name, mode_t mode, slice_t content)
@@ -52,14 +43,6 @@ char *pki_make_dir(const char *path)
 {
     return mkdir(path, S_IRWXU) != 0 && errno != EEXIST ? xasprintf("%s: %s", path, strerror(errno))
                                                         : NULL;
-}
-
-void pki_wipe(buf_t *secret)
-{
-    if (secret->len > 0) { /* otherwise `data` may be NULL */
-        explicit_bzero(secret->data, secret->len);
-    }
-    buf_deinit(secret);
 }
 
 char *pki_curve_keypair(char **public_p, char **secret_p)
@@ -92,7 +75,7 @@ char *pki_write_curve(const char *dir, const char *name, mode_t mode,
     buf_reserve(&text, LIMIT_CURVE_FILE_BYTES); /* reallocation would leave copies of the key */
     curve_certificate_print(pair, mode != PKI_MODE_PUBLIC, &text);
     char *error = pki_write(dir, name, mode, buf_slice(&text));
-    pki_wipe(&text);
+    buf_wipe(&text);
     return error;
 }
 

@@ -23,8 +23,6 @@ char *pki_check_client_name(const char *name);
 /* Returns false only if the file is certainly absent. */
 bool pki_exists(const char *dir, const char *name);
 char *pki_make_dir(const char *path);
-/* Overwrites the buffer before freeing it. */
-void pki_wipe(buf_t *secret);
 /* Generates a CURVE key pair in Z85. The caller frees both texts, even after an error. */
 char *pki_curve_keypair(char **public_p, char **secret_p);
 /* Like pki_curve_keypair, but sets the keys of `pair`. */

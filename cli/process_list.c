@@ -1,14 +1,13 @@
 #include "cli/process_list.h"
 
 #include <dirent.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/file_shell.h"
 #include "base/xalloc.h"
-
-enum { STAT_BYTES = 1024 };
+#include "messages/limits.h"
 
 void process_list_add(process_list_t *list, process_entry_t process)
 {
@@ -30,17 +29,9 @@ bool process_list_contains(const process_list_t *list, process_entry_t process)
 /* ---- /proc ---- */
 
 /* Returns false if the process has exited. The fields are numbered as in proc_pid_stat(5). */
-static bool read_process(const char *name, process_entry_t *process)
+static bool parse_process(const char *text, process_entry_t *process)
 {
     enum { PARENT = 4, SESSION = 6, THREADS = 20, START = 22 };
-    char text[STAT_BYTES];
-    (void)snprintf(text, sizeof text, "/proc/%s/stat", name);
-    FILE *file = fopen(text, "re");
-    if (!file) {
-        return false;
-    }
-    text[fread(text, 1, sizeof text - 1, file)] = '\0';
-    (void)fclose(file);
     char *rest = strrchr(text, ')'); /* the command's name can contain any character */
     if (!rest || strlen(rest) < strlen(") Z")) {
         return false;
@@ -56,6 +47,17 @@ static bool read_process(const char *name, process_entry_t *process)
                                  .session = (pid_t)fields[SESSION],
                                  .start_ticks = fields[START]};
     return !is_zombie || fields[THREADS] > 1; /* the other threads keep its sockets open */
+}
+
+static bool read_process(const char *name, process_entry_t *process)
+{
+    char *path = xasprintf("/proc/%s/stat", name);
+    buf_t text = {0};
+    bool is_running = file_read(path, LIMIT_PROC_FILE_BYTES, 0, &text).failure == FILE_OK &&
+                      parse_process((const char *)text.data, process);
+    buf_deinit(&text);
+    free(path);
+    return is_running;
 }
 
 bool process_list_is_available(void)

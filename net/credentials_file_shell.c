@@ -6,42 +6,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/memory/secret.h"
+#include "base/file_shell.h"
 #include "base/xalloc.h"
-
-static char *read_open(int fd, credentials_file_t *out)
-{
-    struct stat info;
-    if (fstat(fd, &info) != 0) {
-        return xstrdup(strerror(errno));
-    }
-    if (!S_ISREG(info.st_mode)) {
-        return xstrdup(S_ISDIR(info.st_mode) ? strerror(EISDIR) : "not a regular file");
-    }
-    const size_t size = CREDENTIALS_FILE_BYTES_MAX + 1;
-    uint8_t *data = NULL;
-    secret_t *content = secret_new_zeroed(size, &data);
-    size_t len = 0;
-    ssize_t got = 0;
-    while (len < size && (got = read(fd, data + len, size - len)) > 0) {
-        len += (size_t)got;
-    }
-    char *error =
-        got < 0 ? xstrdup(strerror(errno)) : credentials_file_parse(slice(data, len), out);
-    secret_free(&content);
-    return error;
-}
 
 char *credentials_file_read(const char *path, credentials_file_t *out)
 {
     *out = (credentials_file_t){0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-    if (fd < 0) {
-        return xasprintf("%s: %s", path, strerror(errno));
-    }
-    char *why = read_open(fd, out);
+    buf_t content = {0};
+    file_result_t result =
+        file_read(path, CREDENTIALS_FILE_BYTES_MAX, FILE_ONLY_REGULAR | FILE_MAY_BE_CUT, &content);
+    char *why = S_ISDIR(result.mode) ? xstrdup(strerror(EISDIR))
+                : result.failure     ? xstrdup(file_problem(result))
+                                     : credentials_file_parse(buf_slice(&content), out);
     char *error = why ? xasprintf("%s: %s", path, why) : NULL;
-    close(fd);
+    buf_wipe(&content);
     free(why);
     return error;
 }
@@ -63,7 +41,6 @@ char *credentials_file_create(const char *path, const credentials_file_t *self)
     if (error) {
         unlink(path);
     }
-    secret_wipe(buf_slice(&text));
-    buf_deinit(&text);
+    buf_wipe(&text);
     return error;
 }

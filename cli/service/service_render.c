@@ -3,11 +3,11 @@
  * Each round fills the template. If the result differs from the file, it runs the check, replaces the file, runs the
  * reload command and waits for --settle. It then announces the revision, which lets draining instances exit. Another
  * round follows if anything has changed meanwhile. */
-#include <errno.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/file_shell.h"
 #include "base/xalloc.h"
 #include "cli/native.h"
 #include "cli/atomic_file.h"
@@ -280,21 +280,12 @@ static const flag_def_t render_flags[] = {
 /* Returns 0 or an exit code. */
 static int read_template(renderer_t *self, const char *path)
 {
-    FILE *file = fopen(path, "re");
-    if (!file) {
-        return cli_fail(self->cli, EXIT_BAD_ARGS, "%s: %s", path, strerror(errno));
-    }
     buf_t content = {0};
-    size_t got = 0;
-    do {
-        got = fread(buf_reserve(&content, 65536), 1, 65536, file);
-        buf_advance(&content, got);
-    } while (got > 0 && content.len <= LIMIT_TEMPLATE_BYTES);
-    int read_error = ferror(file) ? errno : 0;
-    fclose(file);
+    const char *problem =
+        file_problem(file_read(path, LIMIT_TEMPLATE_BYTES, FILE_MAY_BE_CUT, &content));
     char *error = NULL;
-    if (read_error) {
-        error = xstrdup(strerror(read_error));
+    if (problem) {
+        error = xstrdup(problem);
     } else {
         self->template = template_parse(buf_slice(&content), &error);
     }

@@ -122,7 +122,7 @@ static char *sign(const certificates_job_t *self, const char *kind, const char *
     free(key_name);
     free(dir);
     buf_deinit(&certificate);
-    pki_wipe(&key);
+    buf_wipe(&key);
     return error;
 }
 
@@ -166,7 +166,7 @@ static char *make_authority(const certificates_job_t *self)
                 self->dir);
     }
     buf_deinit(&certificate);
-    pki_wipe(&key);
+    buf_wipe(&key);
     return error;
 }
 
@@ -198,7 +198,7 @@ static char *find_authority(const certificates_job_t *self, buf_t *certificate,
         error = why ? xasprintf("cannot sign with %s and ca.key: %s", certificate_path, why) : NULL;
         free(why);
     }
-    pki_wipe(&key);
+    buf_wipe(&key);
     free(certificate_path);
     free(key_path);
     return error;

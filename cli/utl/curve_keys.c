@@ -96,7 +96,7 @@ static char *read_list(curve_keys_job_t *self)
         return NULL;
     }
     char *path = xasprintf("%s/" MEMBERS_YAML_KEY_LIST, self->dir);
-    char *error = pki_read(path, CURVE_KEY_LIST_BYTES_MAX + 1, &self->list);
+    char *error = pki_read(path, CURVE_KEY_LIST_BYTES_MAX, &self->list);
     free(path);
     return error;
 }
@@ -119,7 +119,7 @@ static void report_added_keys(curve_keys_job_t *self, const char *dir)
     buf_t text = {0};
     curve_key_list_t copy;
     curve_key_list_t list;
-    free(pki_read(path, CURVE_KEY_LIST_BYTES_MAX + 1, &text));
+    free(pki_read(path, CURVE_KEY_LIST_BYTES_MAX, &text));
     free(curve_key_list_parse(buf_slice(&text), &copy));
     free(curve_key_list_parse(buf_slice(&self->list), &list));
     for (size_t i = 0; i < list.count; i++) {

@@ -11,7 +11,9 @@
 
 #include "actors/runtime/libc/exhaustion_shell.h"
 #include "actors/runtime/metrics_text.h"
+#include "base/file_shell.h"
 #include "base/text/json_writer.h"
+#include "messages/limits.h"
 
 typedef struct {
     uint64_t cpu_us;
@@ -39,27 +41,21 @@ static bool read_boot_time(uint64_t *seconds)
  * name, which may hold anything. */
 static bool read_process(process_t *out)
 {
-    FILE *file = fopen("/proc/self/stat", "re");
-    if (!file) {
-        return false;
-    }
-    char text[1024];
-    size_t len = fread(text, 1, sizeof text - 1, file);
-    fclose(file);
-    text[len] = '\0';
-    const char *rest = strrchr(text, ')');
+    buf_t text = {0};
+    bool is_read = file_read("/proc/self/stat", LIMIT_PROC_FILE_BYTES, 0, &text).failure == FILE_OK;
+    const char *rest = is_read ? strrchr((const char *)text.data, ')') : NULL;
     uint64_t user = 0;
     uint64_t system = 0;
     uint64_t start = 0;
     uint64_t size = 0;
     uint64_t pages = 0;
     uint64_t boot = 0;
-    if (!rest ||
-        sscanf(rest + 1,
-               " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %" SCNu64 " %" SCNu64
-               " %*d %*d %*d %*d %*d %*d %" SCNu64 " %" SCNu64 " %" SCNu64,
-               &user, &system, &start, &size, &pages) != 5 ||
-        !read_boot_time(&boot)) {
+    is_read = rest && sscanf(rest + 1,
+                             " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %" SCNu64 " %" SCNu64
+                             " %*d %*d %*d %*d %*d %*d %" SCNu64 " %" SCNu64 " %" SCNu64,
+                             &user, &system, &start, &size, &pages) == 5;
+    buf_deinit(&text);
+    if (!is_read || !read_boot_time(&boot)) {
         return false;
     }
     uint64_t tick_us = 1000000 / (uint64_t)sysconf(_SC_CLK_TCK);
@@ -146,19 +142,17 @@ void process_text(buf_t *out)
 
 void process_command_json(buf_t *out)
 {
-    char text[16384]; /* longer ones are cut */
-    FILE *file = fopen("/proc/self/cmdline", "re");
-    size_t len = file ? fread(text, 1, sizeof text - 1, file) : 0;
-    if (file) {
-        fclose(file);
-    }
-    text[len] = '\0';
+    enum { BYTES_MAX = 16384 }; /* longer ones are cut */
+    buf_t text = {0};
+    bool is_read =
+        file_read("/proc/self/cmdline", BYTES_MAX, FILE_MAY_BE_CUT, &text).failure == FILE_OK;
     json_writer_t json = {.out = out};
     json_write_open(&json, NULL, '[');
-    for (size_t at = 0; at < len; at += strlen(text + at) + 1) {
-        json_write_text(&json, NULL, text + at);
+    for (slice_t rest = buf_slice(&text); is_read && rest.len > 0;) {
+        json_write_slice(&json, NULL, slice_take_until(&rest, '\0'));
     }
     json_write_close(&json, ']');
+    buf_deinit(&text);
 }
 
 /* ---- pages ---- */

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/memory/secret.h"
 #include "base/text/go_quote.h"
 #include "base/text/confusable.h"
 #include "base/text/redact.h"
@@ -260,8 +259,7 @@ static bool is_misplaced_secret(const char *path, options_read_t read_file)
     buf_t content = {0};
     char *why = redact_applies(path) ? read_file(path, &content) : NULL;
     bool is_missing = why && slice_starts_with(slice_str(why), slice_str("open:"));
-    secret_wipe(buf_slice(&content));
-    buf_deinit(&content);
+    buf_wipe(&content);
     free(why);
     return is_missing;
 }

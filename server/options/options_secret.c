@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/memory/secret.h"
 #include "base/text/go_quote.h"
 #include "base/text/host_port.h"
 #include "base/xalloc.h"
@@ -16,12 +15,9 @@ enum { EXTRA_NAMES_MAX = 64 };
 static char *read_secret(const char *path, options_read_t read_file, credentials_file_t *secret)
 {
     buf_t content = {0};
-    /* Reallocation would leave copies of the keys. */
-    buf_reserve(&content, (size_t)2 * CREDENTIALS_FILE_BYTES_MAX);
     char *why = read_file(path, &content);
     why = why ? why : credentials_file_parse(buf_slice(&content), secret);
-    secret_wipe(buf_slice(&content));
-    buf_deinit(&content);
+    buf_wipe(&content);
     if (!why && !secret->cluster.ca_key) {
         why = xstrdup("the file has a client's credentials, but a member needs the cluster.secret "
                       "that `quoralutl init` created");

@@ -1,6 +1,5 @@
 #include "server/options/options_shell.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <sched.h>
 #include <stdio.h>
@@ -9,6 +8,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/file_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "messages/version.h"
@@ -18,24 +18,12 @@
 
 char *options_read_file(const char *path, buf_t *content)
 {
-    FILE *file = fopen(path, "re");
-    if (!file) {
-        return xasprintf("open: %s", strerror(errno));
+    file_result_t result = file_read(path, LIMIT_CONFIG_FILE_BYTES, 0, content);
+    if (result.failure == FILE_TOO_LARGE) {
+        return xasprintf("larger than %u bytes", LIMIT_CONFIG_FILE_BYTES);
     }
-    char *error = NULL;
-    size_t got = 0;
-    do {
-        uint8_t *room = buf_reserve(content, 65536);
-        got = fread(room, 1, 65536, file);
-        buf_advance(content, got);
-    } while (got > 0 && content->len <= LIMIT_CONFIG_FILE_BYTES);
-    if (ferror(file)) {
-        error = xasprintf("read: %s", strerror(errno));
-    } else if (content->len > LIMIT_CONFIG_FILE_BYTES) {
-        error = xasprintf("larger than %u bytes", LIMIT_CONFIG_FILE_BYTES);
-    }
-    fclose(file);
-    return error;
+    const char *step = result.failure == FILE_CANNOT_OPEN ? "open" : "read";
+    return result.failure ? xasprintf("%s: %s", step, file_problem(result)) : NULL;
 }
 
 static void print_help(void (*print)(buf_t *out))

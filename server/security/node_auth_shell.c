@@ -2,7 +2,6 @@
 
 #include <stdlib.h>
 
-#include "base/memory/secret.h"
 #include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "server/options/options_shell.h"
@@ -36,8 +35,7 @@ char *node_auth_key(const options_t *options, jwt_key_t **out)
         error = xasprintf("--auth-token: auth: invalid auth options: %s", why);
     }
     free(why);
-    secret_wipe(buf_slice(&secret));
-    buf_deinit(&secret);
+    buf_wipe(&secret);
     buf_deinit(&public);
     return error;
 }

@@ -1,10 +1,11 @@
 #include "server/storage/data_mount_shell.h"
 
 #include <libgen.h>
-#include <stdio.h>
 #include <stdlib.h>
 
+#include "base/file_shell.h"
 #include "base/xalloc.h"
+#include "messages/limits.h"
 #include "server/storage/data_mount.h"
 
 /* Returns the real path of the directory or of its nearest ancestor that exists, or NULL. */
@@ -24,19 +25,16 @@ static char *resolve(const char *dir)
 static data_mount_t find_mount(const char *dir)
 {
     const char *check = getenv("CHECK_DATA_MOUNT");
-    FILE *file = dir && check && *check ? fopen("/proc/self/mountinfo", "re") : NULL;
-    if (!file) {
+    if (!dir || !check || !*check) {
         return DATA_MOUNT_OTHER;
     }
-    char *text = NULL;
-    size_t capacity = 0;
-    ssize_t len = getdelim(&text, &capacity, 0, file);
-    (void)fclose(file);
+    buf_t text = {0};
     char *path = resolve(dir);
+    file_result_t result = file_read("/proc/self/mountinfo", LIMIT_PROC_FILE_BYTES, 0, &text);
     data_mount_t mount =
-        path && len > 0 ? data_mount_find(slice(text, (size_t)len), path) : DATA_MOUNT_OTHER;
+        path && !result.failure ? data_mount_find(buf_slice(&text), path) : DATA_MOUNT_OTHER;
     free(path);
-    free(text);
+    buf_deinit(&text);
     return mount;
 }
 

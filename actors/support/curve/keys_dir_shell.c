@@ -5,8 +5,8 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
+#include "base/file_shell.h"
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -166,43 +166,16 @@ static bool look_at(int dir_fd, const listing_t *listing, buf_t *out)
 
 /* ---- files ---- */
 
-static char *read_open(int fd, size_t bytes_max, buf_t *out, unsigned *mode)
-{
-    struct stat stat;
-    if (fd < 0) {
-        return xasprintf("open: %s", strerror(errno));
-    }
-    if (fstat(fd, &stat) != 0 || !S_ISREG(stat.st_mode)) {
-        return xstrdup("not a regular file");
-    }
-    *mode = stat.st_mode & 07777;
-    ssize_t got = 0;
-    size_t room = bytes_max + 1; /* all of it now: growing leaves copies of secrets behind */
-    buf_reserve(out, room);
-    do {
-        got = read(fd, out->data + out->len, room - out->len);
-        buf_advance(out, got > 0 ? (size_t)got : 0);
-    } while (got > 0 && out->len < room);
-    return got < 0 ? xasprintf("read: %s", strerror(errno)) : NULL;
-}
-
-/* Does not wait for whoever would write into a pipe. */
+/* The parsers explain the size limit. */
 static char *read_file(int dir_fd, const char *name, size_t bytes_max, buf_t *out, unsigned *mode)
 {
-    int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-    char *error = read_open(fd, bytes_max, out, mode);
-    if (fd >= 0) {
-        close(fd);
-    }
-    return error;
-}
-
-static void wipe(buf_t *buf)
-{
-    if (buf->data) {
-        explicit_bzero(buf->data, buf->capacity);
-    }
-    buf_deinit(buf);
+    file_result_t result =
+        file_read_at(dir_fd, name, bytes_max, FILE_ONLY_REGULAR | FILE_MAY_BE_CUT, out);
+    *mode = result.mode & ALLPERMS;
+    const char *step = result.failure == FILE_CANNOT_OPEN   ? "open: "
+                       : result.failure == FILE_CANNOT_READ ? "read: "
+                                                            : "";
+    return result.failure ? xasprintf("%s%s", step, file_problem(result)) : NULL;
 }
 
 char *keys_dir_read_certificate(const char *path, curve_certificate_t *out, unsigned *mode)
@@ -213,7 +186,7 @@ char *keys_dir_read_certificate(const char *path, curve_certificate_t *out, unsi
     if (!error) {
         error = curve_certificate_parse(buf_slice(&content), out);
     }
-    wipe(&content);
+    buf_wipe(&content);
     return error;
 }
 
@@ -231,7 +204,7 @@ static void read_all(int dir_fd, const listing_t *listing, const complaints_t *b
         if (error) {
             complain(complaints, before, name, error);
         }
-        wipe(&content);
+        buf_wipe(&content);
     }
     if (listing->has_more) {
         complain(complaints, before, "",

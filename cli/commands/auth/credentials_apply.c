@@ -53,20 +53,11 @@ typedef struct {
 
 static char *read_list(apply_job_t *self, const char *path)
 {
-    const bool is_stdin = strcmp(path, "-") == 0;
-    FILE *in = is_stdin ? self->cli->in : fopen(path, "re");
-    if (!in) {
-        return xasprintf("%s: %s", path, strerror(is_stdin ? EBADF : errno));
-    }
     buf_t content = {0};
-    int rc = input_read_all(in, PROGRAM_LIST_BYTES_MAX, &content);
-    /* The parser explains the size limit. */
-    char *error = rc && rc != EFBIG ? xasprintf("%s: %s", path, strerror(rc))
-                                    : program_list_parse(buf_slice(&content), &self->list);
+    const char *problem = input_read_file(self->cli, path, PROGRAM_LIST_BYTES_MAX, &content);
+    char *error = problem ? xasprintf("%s: %s", path, problem)
+                          : program_list_parse(buf_slice(&content), &self->list);
     buf_deinit(&content);
-    if (!is_stdin) {
-        (void)fclose(in);
-    }
     return error;
 }
 

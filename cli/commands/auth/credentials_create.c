@@ -161,7 +161,7 @@ static char *issue(cli_t *cli, credentials_job_t *self)
     buf_t key = {0};
     tls_request_generate(&signing_request, &key);
     file->key = xstrndup(key.data, key.len);
-    pki_wipe(&key);
+    buf_wipe(&key);
     file->ca = xstrdup(cli->credentials.ca);
     file->curve_server_key = xstrdup(cli->credentials.curve_server_key);
 
@@ -188,7 +188,7 @@ static char *write_to(FILE *out, const credentials_file_t *file)
     credentials_file_print(file, &text);
     bool is_written = fwrite(text.data, 1, text.len, out) == text.len && fflush(out) == 0;
     char *error = is_written ? NULL : xasprintf("standard output: %s", strerror(errno));
-    pki_wipe(&text);
+    buf_wipe(&text);
     return error;
 }
 
@@ -213,7 +213,7 @@ static char *replace_file(const cli_t *cli, const char *path, const credentials_
         error = NULL;
     }
     atomic_file_deinit(&target);
-    pki_wipe(&text);
+    buf_wipe(&text);
     return error;
 }
 

@@ -122,7 +122,7 @@ static int run(cli_t *cli, const strings_t *args)
                       " (ZeroMQ sockets)\n",
                       dir, dir, dir);
     }
-    pki_wipe(&p12);
+    buf_wipe(&p12);
     credentials_file_deinit(&file);
     return cli_report(cli, EXIT_ERROR, error);
 }

@@ -1,5 +1,4 @@
 /* import: writes the keys of a file in one revision. */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -31,12 +30,11 @@ static char *parse(const cli_t *cli, buf_t *content, key_file_t *file)
     return key_file_read(file, content, &options);
 }
 
-static char *read_file(const cli_t *cli, FILE *in, key_file_t *file)
+static char *read_file(const cli_t *cli, const char *path, key_file_t *file)
 {
     buf_t content = {0};
-    int rc = input_read_all(in, KEY_FILE_BYTES_MAX, &content);
-    /* The parser explains the size limit. */
-    char *error = rc && rc != EFBIG ? xstrdup(strerror(rc)) : parse(cli, &content, file);
+    const char *problem = input_read_file(cli, path, KEY_FILE_BYTES_MAX, &content);
+    char *error = problem ? xstrdup(problem) : parse(cli, &content, file);
     buf_deinit(&content);
     return error;
 }
@@ -63,11 +61,7 @@ static int load(cli_t *cli, const char *path, const char *prefix, key_file_t *fi
 {
     bool is_stdin = strcmp(path, "-") == 0;
     char *name = quoted_if_unsafe(is_stdin ? "standard input" : path);
-    FILE *in = is_stdin ? cli->in : fopen(path, "re");
-    char *error = in ? read_file(cli, in, file) : xstrdup(strerror(errno));
-    if (in && !is_stdin) {
-        (void)fclose(in);
-    }
+    char *error = read_file(cli, path, file);
     error = error ? error : check_file(&cli->flags, slice_str(prefix), file);
     int code = error ? cli_fail(cli, EXIT_INVALID_INPUT, "%s: %s", name, error) : EXIT_DONE;
     if (!error && file->has_flags) {

@@ -1,56 +1,30 @@
 #include "client/native/connection/client_credentials_shell.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
+#include "base/file_shell.h"
 #include "base/text/redact.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/credentials_file_shell.h"
 
-static char *read_open(int fd, buf_t *out, unsigned *mode)
-{
-    struct stat stat;
-    if (fd < 0 || fstat(fd, &stat) != 0) {
-        return xstrdup(strerror(errno));
-    }
-    if (!S_ISREG(stat.st_mode)) {
-        return xstrdup("not a regular file");
-    }
-    *mode = stat.st_mode & 07777;
-    size_t size = LIMIT_CURVE_FILE_BYTES + 1; /* reallocation would leave copies of secrets */
-    buf_reserve(out, size);
-    ssize_t got = 0;
-    do {
-        got = read(fd, out->data + out->len, size - out->len);
-        buf_advance(out, got > 0 ? (size_t)got : 0);
-    } while (got > 0 && out->len < size);
-    return got < 0 ? xstrdup(strerror(errno)) : NULL;
-}
-
 char *client_credentials_read_file(const char *path, bool is_secret, curve_certificate_t *out,
                                    unsigned *mode)
 {
     buf_t content = {0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-    char *error = read_open(fd, &content, mode);
-    if (fd >= 0) {
-        close(fd);
-    }
+    file_result_t result =
+        file_read(path, LIMIT_CURVE_FILE_BYTES, FILE_ONLY_REGULAR | FILE_MAY_BE_CUT, &content);
+    *mode = result.mode & ALLPERMS;
     *out = (curve_certificate_t){0};
-    error = error ? error : curve_certificate_parse(buf_slice(&content), out);
+    char *error = result.failure ? xstrdup(file_problem(result))
+                                 : curve_certificate_parse(buf_slice(&content), out);
     if (!error && out->has_secret != is_secret) {
         error = xstrdup(is_secret
                             ? "the file contains no secret key"
                             : "the file contains a secret key, but only a public key is expected");
     }
-    if (content.data) {
-        explicit_bzero(content.data, content.capacity);
-    }
-    buf_deinit(&content);
+    buf_wipe(&content);
     return error;
 }
 
