@@ -19,6 +19,7 @@
 #include "actors/lease/lease_private.h"
 #include "base/buf.h"
 #include "base/containers/hash.h"
+#include "base/min_max.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
@@ -32,11 +33,6 @@ enum {
     SCAN_PAUSE_US = 1000,
     RETRY_US = 100000,
 };
-
-static uint64_t later(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 /* The TTL that the next leader would give the lease. */
 static int64_t recorded_ttl_s(const lease_entry_t *entry)
@@ -201,7 +197,7 @@ static void add_checkpoints(lease_t *self, buf_t *request, uint64_t proposal, ui
         }
     }
     state->next_record_us =
-        now_us + later(count * US_PER_S / LIMIT_CHECKPOINTS_PER_SECOND, SCAN_PAUSE_US);
+        now_us + larger(count * US_PER_S / LIMIT_CHECKPOINTS_PER_SECOND, SCAN_PAUSE_US);
     schedule_round(self, now_us);
 }
 
@@ -246,7 +242,7 @@ static uint64_t proposal_due_us(const lease_t *self)
     if (state->in_flight || (self->clearing.count == 0 && state->slots_left == 0)) {
         return DEADLINE_NONE;
     }
-    return later(state->retry_us, self->clearing.count ? 0 : state->next_record_us);
+    return larger(state->retry_us, self->clearing.count ? 0 : state->next_record_us);
 }
 
 /* The keepalives are processed again, so that their TTLs count from the answer. */

@@ -7,6 +7,7 @@
 #include "actors/watch/watch_event.h"
 #include "actors/watch/watch_private.h"
 #include "base/memory/memory_shares.h"
+#include "base/min_max.h"
 #include "base/xalloc.h"
 #include "messages/damage.h"
 #include "messages/limits.h"
@@ -15,11 +16,6 @@ enum { STOP = 1 };                  /* a callback's result: leave this event for
 enum { EVENT_FRAMING_BYTES = 512 }; /* upper bound for field headers and event details */
 /* A watcher waits for memory longer than a stalled stream can hold it, and is then canceled. */
 enum { MEMORY_WAIT_US = 90 * 1000 * 1000 };
-
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
 
 static size_t size_of(const mvcc_event_t *event)
 {

@@ -17,6 +17,12 @@ static inline bool text_starts_with(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
+/* Returns the rest of the text, or NULL if it does not start with `prefix`. */
+static inline const char *text_after(const char *text, const char *prefix)
+{
+    return text_starts_with(text, prefix) ? text + strlen(prefix) : NULL;
+}
+
 static inline bool text_ends_with(const char *text, const char *suffix)
 {
     return slice_ends_with(slice_str(text), slice_str(suffix));

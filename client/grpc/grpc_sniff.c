@@ -3,21 +3,17 @@
 #include <stdbool.h>
 #include <string.h>
 
-static bool begins(const uint8_t *data, size_t size, const char *text, size_t text_size)
-{
-    return size >= text_size && memcmp(data, text, text_size) == 0;
-}
-
 grpc_protocol_t grpc_sniff(const uint8_t *data, size_t size)
 {
-    if (begins(data, size, "\x15\x03", 2) || begins(data, size, "\x16\x03", 2)) {
+    if (slice_starts_with(slice(data, size), slice_str("\x15\x03")) ||
+        slice_starts_with(slice(data, size), slice_str("\x16\x03"))) {
         return GRPC_PROTOCOL_TLS;
     }
     /* The ZMTP signature is 0xff, eight arbitrary bytes and 0x7f. */
     if (size >= 10 && data[0] == 0xff && data[9] == 0x7f) {
         return GRPC_PROTOCOL_ZMTP;
     }
-    if (begins(data, size, "HTTP/1", 6)) {
+    if (slice_starts_with(slice(data, size), slice_str("HTTP/1"))) {
         return GRPC_PROTOCOL_HTTP1;
     }
     /* An HTTP/2 server starts with SETTINGS: a 3-byte length, then type 4 (RFC 9113, section 3.4). */

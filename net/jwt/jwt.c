@@ -214,21 +214,12 @@ static bool read_claims(slice_t text, buf_t *user, jwt_claims_t *out)
     return is_whole;
 }
 
-/* Removes and returns the text before the next dot, or all of it. */
-static slice_t part_of(slice_t *rest)
-{
-    const uint8_t *dot = rest->len ? memchr(rest->data, '.', rest->len) : NULL;
-    slice_t part = slice(rest->data, dot ? (size_t)(dot - rest->data) : rest->len);
-    *rest = slice_skip(*rest, part.len + (dot != NULL));
-    return part;
-}
-
 /* The signature is verified first, so that only the header of an unauthenticated token is ever parsed. */
 int jwt_verify(const jwt_key_t *self, slice_t token, buf_t *user, jwt_claims_t *out)
 {
     slice_t rest = token;
-    slice_t header = part_of(&rest);
-    slice_t claims = part_of(&rest);
+    slice_t header = slice_take_until(&rest, '.');
+    slice_t claims = slice_take_until(&rest, '.');
     buf_t part = {0};
     bool is_valid = decode(&part, header) == 0 && names_method(self, buf_slice(&part)) &&
                     decode(&part, rest) == 0 &&

@@ -284,8 +284,7 @@ char *curve_certificate_parse(slice_t content, curve_certificate_t *out)
     buf_t text = {0};
     const char *reason = text_decode(content, &text);
     char *error = reason ? xstrdup(reason) : read_lines(&reader, buf_slice(&text));
-    explicit_bzero(text.data, text.capacity);
-    buf_deinit(&text);
+    buf_wipe(&text);
     return error;
 }
 

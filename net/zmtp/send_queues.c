@@ -1,6 +1,7 @@
 #include "net/zmtp/send_queues.h"
 
 #include "base/memory/memory_shares.h"
+#include "base/min_max.h"
 
 enum {
     ALLOWANCE_PARTS = 4,
@@ -25,11 +26,6 @@ static size_t allowance(const send_queues_t *self)
 static size_t left_of(const send_queues_t *self, size_t total)
 {
     return total > self->bytes ? total - self->bytes : 0;
-}
-
-static size_t larger(size_t a, size_t b)
-{
-    return a > b ? a : b;
 }
 
 size_t send_queues_credit(const send_queues_t *self, const send_queue_t *queue)

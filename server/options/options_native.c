@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/text/host_port.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "server/options/options_steps.h"
 
@@ -12,11 +13,6 @@ enum { PROGRESS_MIN_US = 10000 };
 static const struct {
     const char *zmq, *url;
 } schemes[] = {{"tcp://", "http://"}, {"ipc://", "unix://"}};
-
-static bool starts_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
 
 /* One URL in ZeroMQ's spelling as one the parser knows. */
 static void append_url(buf_t *out, const char *text, size_t len)
@@ -27,7 +23,7 @@ static void append_url(buf_t *out, const char *text, size_t len)
     }
     for (size_t i = 0; i < sizeof schemes / sizeof *schemes; i++) {
         size_t skip = strlen(schemes[i].zmq);
-        if (starts_with(text, schemes[i].zmq)) {
+        if (text_starts_with(text, schemes[i].zmq)) {
             buf_text(out, schemes[i].url);
             text += skip;
             len -= skip;

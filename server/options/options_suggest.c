@@ -3,17 +3,13 @@
 #include <assert.h>
 #include <string.h>
 
+#include "base/min_max.h"
 #include "server/options/options_keys.h"
 
 enum {
     KEY_MAX = 64, /* the longest known key has 40 characters */
     SHORT_KEY = 8 /* shorter keys resemble too many other words */
 };
-
-static size_t least(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
 
 /* Compares two characters, ignoring case. A "_", as in environment variables, matches a "-". */
 static bool is_same(char given, char known)
@@ -38,9 +34,9 @@ static size_t distance(const char *a, const char *b)
         row[0] = i;
         for (size_t k = 1; k <= len; k++) {
             size_t substituted = previous[k - 1] + !is_same(a[i - 1], b[k - 1]);
-            row[k] = least(substituted, least(previous[k], row[k - 1]) + 1);
+            row[k] = smaller(substituted, smaller(previous[k], row[k - 1]) + 1);
             if (i > 1 && k > 1 && is_same(a[i - 1], b[k - 2]) && is_same(a[i - 2], b[k - 1])) {
-                row[k] = least(row[k], rows[(i - 2) % 3][k - 2] + 1);
+                row[k] = smaller(row[k], rows[(i - 2) % 3][k - 2] + 1);
             }
         }
     }

@@ -14,18 +14,12 @@ typedef struct {
     bool has_data; /* the current lease has other keys too */
 } lock_scan_t;
 
-static bool ends_with(slice_t key, slice_t suffix)
-{
-    return key.len >= suffix.len &&
-           slice_equal(slice(key.data + key.len - suffix.len, suffix.len), suffix);
-}
-
 static int visit_key(void *context, slice_t key)
 {
     lock_scan_t *self = context;
     const slice_t marker = slice_str(CRON_MARKER);
-    size_t len = ends_with(key, marker) ? key.len - marker.len : key.len;
-    if (!ends_with(slice(key.data, len), self->suffix)) {
+    size_t len = slice_ends_with(key, marker) ? key.len - marker.len : key.len;
+    if (!slice_ends_with(slice(key.data, len), self->suffix)) {
         self->has_data = true;
         return 0;
     }

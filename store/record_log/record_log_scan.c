@@ -1,5 +1,7 @@
 #include "store/record_log/record_log_scan.h"
 
+#include "base/min_max.h"
+
 enum {
     READ_BYTES = 256 << 10,  /* stays in the CPU's cache until its rows have been used */
     ROW_BYTES_MAX = 2 << 20, /* a larger row is not worth a buffer of its size */
@@ -12,11 +14,6 @@ void record_scan_deinit(record_scan_t *self)
     *self = (record_scan_t){0};
 }
 
-static uint64_t at_most(uint64_t value, uint64_t limit)
-{
-    return value < limit ? value : limit;
-}
-
 /* Linux shortens a single request to the device's read-ahead size, so this asks in small steps. */
 static void read_ahead(record_scan_t *self, uint64_t end)
 {
@@ -26,9 +23,9 @@ static void read_ahead(record_scan_t *self, uint64_t end)
     if (at > self->offset + AHEAD_BYTES / 2) {
         return;
     }
-    self->requested = at_most(self->offset + AHEAD_BYTES, end);
+    self->requested = smaller(self->offset + AHEAD_BYTES, end);
     for (; at < self->requested; at += STEP_BYTES) {
-        io_read_ahead(file->io, slice(file->data + at, at_most(STEP_BYTES, self->requested - at)));
+        io_read_ahead(file->io, slice(file->data + at, smaller(STEP_BYTES, self->requested - at)));
     }
 }
 
@@ -37,7 +34,7 @@ static void refill(record_scan_t *self, uint64_t offset, uint64_t span)
 {
     const record_file_t *file = self->file;
     uint64_t end = record_file_rows_end(file);
-    size_t len = (size_t)at_most(span > READ_BYTES ? span : READ_BYTES, end - offset);
+    size_t len = (size_t)smaller(span > READ_BYTES ? span : READ_BYTES, end - offset);
     self->offset = offset;
     read_ahead(self, end);
     buf_clear(&self->bytes);

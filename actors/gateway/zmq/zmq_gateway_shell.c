@@ -9,6 +9,7 @@
 #include "actors/gateway/zmq/subscribers.h"
 #include "actors/runtime/libc/admission_shell.h"
 #include "actors/runtime/libc/exhaustion_shell.h"
+#include "base/min_max.h"
 #include "base/time/clock_shell.h"
 #include "base/time/deadline.h"
 #include "base/xalloc.h"
@@ -131,11 +132,6 @@ static void refresh_users(void *context)
         self->are_users_fresh = true;
         zmq_gateway_refresh_users(self->core, self->now_us);
     }
-}
-
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
 }
 
 /* Unfinished handshakes and unknown keys must leave most descriptors to clients with valid keys. */

@@ -4,17 +4,12 @@
 #include <string.h>
 
 #include "base/text/host_port.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
-
-static const char *after(const char *text, const char *prefix)
-{
-    size_t len = strlen(prefix);
-    return strncmp(text, prefix, len) == 0 ? text + len : NULL;
-}
 
 char *endpoint_of(const char *url)
 {
-    const char *rest = after(url, "http://");
+    const char *rest = text_after(url, "http://");
     if (rest) {
         host_port_t parts;
         bool is_complete = host_port_split(slice_str(rest), &parts) &&
@@ -24,9 +19,9 @@ char *endpoint_of(const char *url)
     if (endpoint_is_encrypted(url)) {
         return xstrdup(url);
     }
-    rest = after(url, "unix:");
+    rest = text_after(url, "unix:");
     if (rest) {
-        const char *path = after(rest, "//");
+        const char *path = text_after(rest, "//");
         path = path ? path : rest;
         return *path ? xasprintf("ipc://%s", path) : NULL;
     }
@@ -35,13 +30,13 @@ char *endpoint_of(const char *url)
 
 bool endpoint_is_encrypted(const char *endpoint)
 {
-    return after(endpoint, "https://") != NULL;
+    return text_after(endpoint, "https://") != NULL;
 }
 
 char *endpoint_at(const char *url, const char *address)
 {
     char *endpoint = endpoint_of(url);
-    if (!endpoint || !after(endpoint, "tcp://")) {
+    if (!endpoint || !text_after(endpoint, "tcp://")) {
         return endpoint;
     }
     free(endpoint);

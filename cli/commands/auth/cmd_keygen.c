@@ -65,8 +65,7 @@ static char *write_pair(const curve_certificate_t *pair, const char *path)
             (void)unlink(secret_path);
         }
     }
-    explicit_bzero(secret_text.data, secret_text.capacity);
-    buf_deinit(&secret_text);
+    buf_wipe(&secret_text);
     buf_deinit(&open_text);
     free(secret_path);
     return error;

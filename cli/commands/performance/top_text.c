@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "base/min_max.h"
 #include "cli/print/screen_text.h"
 #include "cli/screen.h"
 
@@ -41,16 +42,6 @@ typedef struct {
     size_t client_width, key_width; /* of the names in the first column */
     size_t numbers_width;
 } top_page_t;
-
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
-static size_t larger(size_t a, size_t b)
-{
-    return a > b ? a : b;
-}
 
 static size_t remainder_of(size_t whole, size_t part)
 {

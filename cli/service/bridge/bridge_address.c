@@ -2,19 +2,15 @@
 
 #include <arpa/inet.h>
 
+#include "base/text/text.h"
 #include "net/http/http_probe.h"
 
 static const char not_local[] =
     "it must be a loopback address with a port, such as tcp://127.0.0.1:5555, or ipc://PATH";
 
-static bool has_scheme(const char *text, const char *scheme)
-{
-    return slice_starts_with(slice_str(text), slice_str(scheme));
-}
-
 bool bridge_address_is_zeromq(const char *text)
 {
-    return has_scheme(text, "tcp://") || has_scheme(text, "ipc://");
+    return text_starts_with(text, "tcp://") || text_starts_with(text, "ipc://");
 }
 
 bool bridge_address_parse_ip(const char *host, uint16_t port, loopback_address_t *address)
@@ -60,11 +56,11 @@ static const char *parse_path(bridge_address_t *self, const char *path)
 const char *bridge_address_parse(bridge_address_t *self, const char *text)
 {
     *self = (bridge_address_t){0};
-    if (has_scheme(text, "ipc://")) {
+    if (text_starts_with(text, "ipc://")) {
         return parse_path(self, text + strlen("ipc://"));
     }
     http_probe_target_t target = {0};
-    bool is_valid = has_scheme(text, "tcp://") && !http_probe_parse_address(text, &target) &&
+    bool is_valid = text_starts_with(text, "tcp://") && !http_probe_parse_address(text, &target) &&
                     !bridge_address_init(self, target.host, target.port);
     http_probe_target_deinit(&target);
     return is_valid ? NULL : not_local;

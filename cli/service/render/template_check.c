@@ -42,16 +42,11 @@ static slice_t open_quote(slice_t *word)
     return slice_str("");
 }
 
-static bool ends_with(slice_t word, slice_t suffix)
-{
-    return word.len >= suffix.len && slice_equal(slice_skip(word, word.len - suffix.len), suffix);
-}
-
 static slice_t unquote(slice_t word)
 {
     slice_t inside = word;
     slice_t close = open_quote(&inside);
-    return ends_with(inside, close) ? slice(inside.data, inside.len - close.len) : word;
+    return slice_ends_with(inside, close) ? slice(inside.data, inside.len - close.len) : word;
 }
 
 bool template_starts_with_quote(slice_t word)
@@ -62,8 +57,8 @@ bool template_starts_with_quote(slice_t word)
 bool template_starts_quoted_phrase(slice_t word, const slice_t *later, size_t later_n)
 {
     slice_t close = open_quote(&word);
-    for (size_t i = 0; i < later_n && !ends_with(word, close); i++) {
-        if (ends_with(later[i], close)) {
+    for (size_t i = 0; i < later_n && !slice_ends_with(word, close); i++) {
+        if (slice_ends_with(later[i], close)) {
             return true;
         }
     }

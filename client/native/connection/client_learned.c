@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/text/host_port.h"
+#include "base/text/text.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
 #include "messages/field_numbers.h"
@@ -12,9 +13,9 @@
 /* Accepts only a host and a port, because libzmq gives other characters a meaning, such as a source address. */
 static bool is_valid_url(const char *url)
 {
+    const char *address = text_after(url, "tcp://");
     host_port_t parts;
-    if (strncmp(url, "tcp://", strlen("tcp://")) != 0 ||
-        !host_port_split(slice_str(url + strlen("tcp://")), &parts)) {
+    if (!address || !host_port_split(slice_str(address), &parts)) {
         return false;
     }
     const char *allowed = parts.has_brackets ? DIGITS "abcdefABCDEF:."

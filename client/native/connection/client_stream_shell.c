@@ -9,23 +9,18 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/text/text.h"
 #include "net/connect_shell.h"
 
 enum { PARTS = 16, READS = 4 /* per step */ };
 
 /* ---- addresses ---- */
 
-static const char *after(const char *text, const char *prefix)
-{
-    size_t len = strlen(prefix);
-    return strncmp(text, prefix, len) == 0 ? text + len : NULL;
-}
-
 /* A semicolon introduces a source address, which only libzmq supports. */
 bool client_stream_supports(const char *url)
 {
-    const char *path = after(url, "ipc://");
-    const char *host = after(url, "tcp://");
+    const char *path = text_after(url, "ipc://");
+    const char *host = text_after(url, "tcp://");
     return (path && path[0] == '/' && strlen(path) < sizeof((struct sockaddr_un *)0)->sun_path) ||
            (host && !strchr(host, ';') && strrchr(host, ':'));
 }
@@ -90,7 +85,7 @@ void client_stream_open(client_stream_t *self, const char *url, client_dial_orde
 {
     *self = (client_stream_t){
         .is_open = true, .fd = -1, .failure = CLIENT_STREAM_REFUSED, .order = order};
-    const char *path = after(url, "ipc://");
+    const char *path = text_after(url, "ipc://");
     if (path) {
         struct sockaddr_un address = {.sun_family = AF_UNIX};
         snprintf(address.sun_path, sizeof address.sun_path, "%s", path);

@@ -4,19 +4,16 @@
 #include <string.h>
 
 #include "base/text/host_port.h"
+#include "base/text/text.h"
 #include "base/xalloc.h"
 #include "client/native/sockets/client_pool_address.h"
 
 enum { SCHEME_BYTES = 6 };
 
-static bool has_scheme(const char *address, const char *scheme)
-{
-    return strncmp(address, scheme, SCHEME_BYTES) == 0;
-}
-
 static bool split_tcp(const char *address, host_port_t *out)
 {
-    return has_scheme(address, "tcp://") && host_port_split(slice_str(address + SCHEME_BYTES), out);
+    return text_starts_with(address, "tcp://") &&
+           host_port_split(slice_str(address + SCHEME_BYTES), out);
 }
 
 const char *client_address_port(const char *address)
@@ -72,7 +69,7 @@ bool client_address_is_ipv6(const char *address)
 
 const char *client_address_problem(const char *address)
 {
-    if (!has_scheme(address, "tcp://") && !has_scheme(address, "ipc://")) {
+    if (!text_starts_with(address, "tcp://") && !text_starts_with(address, "ipc://")) {
         return "it does not start with tcp:// or ipc://";
     }
     if (client_address_is_wildcard(address)) {
@@ -97,7 +94,7 @@ char *client_address_registered(const char *bound, const char *given, const char
         return host_port_join("tcp", host, port);
     }
     /* A path that starts with "@" is in the abstract namespace. */
-    if (has_scheme(bound, "ipc://") && !strchr("/@", bound[SCHEME_BYTES])) {
+    if (text_starts_with(bound, "ipc://") && !strchr("/@", bound[SCHEME_BYTES])) {
         return xasprintf("ipc://%s/%s", directory, bound + SCHEME_BYTES);
     }
     return xstrdup(bound);

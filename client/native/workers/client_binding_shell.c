@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/text/redact.h"
+#include "base/text/text.h"
 #include "base/time/deadline.h"
 #include "client/native/api/client_shell.h"
 #include "client/native/sockets/client_address.h"
@@ -18,11 +19,6 @@
 
 /* A session over loopback survives a change of the network, so the routes are checked periodically. */
 enum { CHECK_US = 2000000 };
-
-static bool starts_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
 
 static bool has_any_port(const char *endpoint)
 {
@@ -45,7 +41,7 @@ static bool read_variable(const char *name, const char **value)
         port[0] && !port[strspn(port, "0123456789")] && strtoul(port, NULL, 10) <= UINT16_MAX;
     char *shown = redact(text);
     bool is_valid =
-        is_number || strcmp(port, "*") == 0 || starts_with(text, "ipc://") ||
+        is_number || strcmp(port, "*") == 0 || text_starts_with(text, "ipc://") ||
         client_refuse("%s is '%s', but must be tcp://HOST:PORT, tcp://HOST:* or ipc://PATH", name,
                       shown);
     free(shown);
@@ -109,14 +105,14 @@ char *client_binding_open(client_binding_t *self, const quoral_client_t *client,
         bind = self->is_confined ? BIND_LOOPBACK : BIND_ANY;
     }
     char directory[PATH_MAX] = "";
-    if (starts_with(bind, "ipc://")) {
+    if (text_starts_with(bind, "ipc://")) {
         if (!getcwd(directory, sizeof directory)) {
             return client_refuse("cannot find the working directory: %s", zmq_strerror(errno));
         }
-    } else if (!starts_with(bind, "tcp://")) {
+    } else if (!text_starts_with(bind, "tcp://")) {
         return client_refuse("bind does not start with tcp:// or ipc://");
     }
-    bool is_any_family = starts_with(bind, "tcp://*:");
+    bool is_any_family = text_starts_with(bind, "tcp://*:");
     bool is_ipv6 = client_address_is_ipv6(bind);
     self->is_derived = !address && client_address_is_wildcard(bind);
     if (self->is_derived) {
