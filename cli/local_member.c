@@ -13,6 +13,7 @@
 #include "cli/endpoints.h"
 #include "cli/leader.h"
 #include "cli/environment.h"
+#include "cli/member_config.h"
 #include "cli/product.h"
 #include "client/grpc/grpc_endpoint.h"
 #include "client/native/connection/client_lookup_shell.h"
@@ -117,16 +118,10 @@ static void find_waiting_member(local_search_t *self)
 /* The package's standalone member has no secret, and does not count. */
 static bool has_configured_member(const cli_t *cli)
 {
-    const char *path = environment_get(cli->env, "QUORAL_CONFIG_FILE");
-    FILE *file = fopen(path ? path : "/etc/quoral/quorald.yaml", "re");
-    bool has_secret = environment_get(cli->env, "QUORAL_SECRET") != NULL;
-    char line[256];
-    while (file && !has_secret && fgets(line, sizeof line, file)) {
-        has_secret = slice_starts_with(slice_str(line), slice_str("secret:"));
-    }
-    if (file) {
-        (void)fclose(file); /* nothing was written */
-    }
+    member_config_t config;
+    member_config_init(&config, cli->env);
+    bool has_secret = config.has_secret;
+    member_config_deinit(&config);
     return has_secret;
 }
 

@@ -1,4 +1,4 @@
-quoral_library(utl cli etcd_files applier PkgConfig::YAML)
+quoral_library(utl cli etcd_files applier)
 
 add_executable(quoralutl main.c)
 target_link_libraries(quoralutl PRIVATE utl)

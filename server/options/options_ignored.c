@@ -6,10 +6,10 @@
 #include "base/text/go_quote.h"
 #include "base/text/redact.h"
 #include "base/xalloc.h"
+#include "messages/yaml/yaml_value.h"
 #include "server/options/options_keys.h"
 #include "server/options/options_suggest.h"
 #include "server/options/options_steps.h"
-#include "server/options/yaml_value.h"
 
 void options_warn_of_key(options_t *options, const char *text, const char *section, const char *key,
                          size_t line, const log_field_t *hint)

@@ -7,15 +7,14 @@
 #include "base/text/go_quote.h"
 #include "base/text/go_value.h"
 #include "base/text/redact.h"
-#include "base/text/text_lines.h"
 #include "base/xalloc.h"
 #include "messages/yaml/yaml_diagnose.h"
 #include "messages/yaml/yaml_events.h"
-#include "messages/yaml/yaml_json.h"
+#include "messages/yaml/yaml_setting.h"
+#include "messages/yaml/yaml_value.h"
 #include "server/options/options_ignored.h"
 #include "server/options/options_keys.h"
 #include "server/options/options_steps.h"
-#include "server/options/yaml_value.h"
 
 /* Which spelling of a key has set a flag. */
 typedef enum { GIVEN_NOT, GIVEN_IN_OTHER_CASE, GIVEN } key_spelling_t;
@@ -66,11 +65,6 @@ static yaml_event_type_t next_event(config_reader_t *self)
         self->event = (yaml_item_t){.type = YAML_NO_EVENT};
     }
     return self->event.type;
-}
-
-static bool is_null(const yaml_item_t *scalar)
-{
-    return *scalar->text == '\0' || (scalar->is_plain && yaml_is_null(scalar->text));
 }
 
 static void put(config_reader_t *self, flag_t flag, const char *key, const char *text)
@@ -140,7 +134,7 @@ static void on_scalar(config_reader_t *self, flag_t flag, const char *key)
     const char *text = self->event.text;
     /* `name: ""` sets an empty name instead of keeping the default. An empty `secret` is an error. */
     bool is_empty_name = flag == FLAG_NAME && !self->event.is_plain && *text == '\0';
-    if (is_null(&self->event) && !is_empty_name && flag != FLAG_SECRET) {
+    if (yaml_setting_is_null(&self->event) && !is_empty_name && flag != FLAG_SECRET) {
         return;
     }
     if (flag == FLAG_V2_DEPRECATION) { /* etcd checks this value only on the command line */
@@ -227,7 +221,7 @@ static char *take_value(config_reader_t *self)
             in_mapping >>= 1;
             at_key >>= 1;
             depth--;
-        } else if (!is_key && !is_null(&self->event)) {
+        } else if (!is_key && !yaml_setting_is_null(&self->event)) {
             buf_printf(&scalars, "%s%s", scalars.len ? "," : "", self->event.text);
         }
         if (depth == 0) {
@@ -468,7 +462,7 @@ static void read_mapping(config_reader_t *self, const char *section)
 static void read_document(config_reader_t *self)
 {
     yaml_event_type_t type = next_event(self);
-    bool is_empty = type == YAML_SCALAR_EVENT && is_null(&self->event);
+    bool is_empty = type == YAML_SCALAR_EVENT && yaml_setting_is_null(&self->event);
     if (type == YAML_MAPPING_START_EVENT) {
         read_mapping(self, NULL);
     } else if (self->is_later_document) {
@@ -522,11 +516,8 @@ static void check_file(config_reader_t *self)
 
 char *options_parse_yaml(flag_set_t *flags, slice_t content, options_t *self)
 {
-    buf_t lines = {0};
     buf_t text = {0};
-    char *error = text_lines(content, &lines);
-    yaml_from_json(buf_slice(&lines), &text);
-    buf_deinit(&lines);
+    char *error = yaml_setting_decode(content, &text);
     if (error) {
         buf_deinit(&text);
         return error;

@@ -7,7 +7,9 @@
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "messages/yaml/yaml_setting.h"
 #include "server/options/options.h"
+#include "server/options/options_steps.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -34,8 +36,30 @@ static int load(slice_t content, options_t *options)
     return code;
 }
 
+/* The tools must find what the member finds, unless they say that they are in doubt. */
+static void check_tools(slice_t content)
+{
+    flag_set_t flags;
+    options_t options = {0};
+    flag_set_init(&flags);
+    char *error = options_parse_yaml(&flags, content, &options);
+    yaml_setting_t dir = yaml_setting_find(content, "data-dir");
+    yaml_setting_t secret = yaml_setting_find(content, "secret");
+    if (!error) {
+        assert(dir.doubt != YAML_SETTING_INVALID);
+        assert(dir.doubt || strcmp(dir.value ? dir.value : "", flags.values[FLAG_DATA_DIR].text) == 0);
+        assert(secret.is_present == flags.values[FLAG_SECRET].is_set);
+    }
+    free(secret.value);
+    free(dir.value);
+    free(error);
+    options_deinit(&options);
+    flag_set_deinit(&flags);
+}
+
 static void check_bytes(slice_t content)
 {
+    check_tools(content);
     options_t options = {0};
     if (load(content, &options) == 0) {
         assert(options.name && *options.name && options.data_dir && options.heartbeat_ms > 0);
@@ -208,6 +232,7 @@ static void check_lines(slice_t text)
         buf_t saved = {0};
         options_t options = {0};
         save(text, (saved_t)how, &saved);
+        check_tools(buf_slice(&saved));
         int other = load(buf_slice(&saved), &options);
         assert(other == code);
         assert_same(&plain, &options);

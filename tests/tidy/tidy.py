@@ -79,7 +79,7 @@ MAY_INCLUDE = {
     "client/grpc": FLOOR | {"net/tls"},
 
     "cli/print": FLOOR,
-    "cli": CLI - {"cli"} | {"net/zmtp"},
+    "cli": CLI - {"cli"} | {"messages/yaml", "net/zmtp"},
     "cli/service/render": FLOOR | {"client"},
     "cli/service/bridge": CLI | {"net/http", "net/zmtp"},
     "cli/service": CLI | {"cli/service/bridge", "cli/service/render", "net/http"},

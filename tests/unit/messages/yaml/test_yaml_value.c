@@ -6,7 +6,7 @@
 
 #include "base/prng.h"
 #include "base/xalloc.h"
-#include "server/options/yaml_value.h"
+#include "messages/yaml/yaml_value.h"
 #include "tests/support/test.h"
 
 static void expect(const char *text, const char *digits)

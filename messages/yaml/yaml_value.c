@@ -1,4 +1,4 @@
-#include "server/options/yaml_value.h"
+#include "messages/yaml/yaml_value.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
