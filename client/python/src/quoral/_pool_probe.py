@@ -43,6 +43,16 @@ def socket_address(endpoint: str) -> Tuple[int, Any]:
     return socket.AF_INET6, (host, int(port), 0, scope)
 
 
+def _drop_if_connected_to_itself(sock: socket.socket) -> bool:
+    """If nothing listens on a local port in the ephemeral range, the kernel can choose it as the source port too."""
+    with contextlib.suppress(OSError):  # reading shows a failure
+        if sock.family != socket.AF_UNIX and sock.getsockname() == sock.getpeername():
+            # Closing then resets the connection, so that no TIME_WAIT keeps the worker from binding its port.
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            return True
+    return False
+
+
 class Probe:
     """Registers itself in `selector` with `data`, and never blocks. Raises OSError if it fails at once."""
 
@@ -68,6 +78,8 @@ class Probe:
         """Call this when the selector reports the probe. Returns its result, or None if it has none yet."""
         if not self._has_sent_version:
             if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) not in (0, errno.ECONNRESET, errno.EPIPE):
+                return UNREACHABLE
+            if _drop_if_connected_to_itself(self._socket):
                 return UNREACHABLE
             self._send(GREETING[:MINOR])  # ZMTP 2.0 would take the rest of the greeting for a huge frame
             self._has_sent_version = True
