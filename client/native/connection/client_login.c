@@ -21,10 +21,7 @@ void client_login_init(client_login_t *self)
 
 static void replace(buf_t *body, slice_t request)
 {
-    if (body->data) {
-        explicit_bzero(body->data, body->capacity); /* it contains the password */
-    }
-    buf_deinit(body);
+    buf_wipe(body); /* it contains the password */
     buf_append(body, request.data, request.len);
 }
 
