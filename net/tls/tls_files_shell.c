@@ -1,13 +1,12 @@
 #include "net/tls/tls_files_shell.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 
+#include "base/file_shell.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/pem/pem.h"
@@ -21,7 +20,6 @@ enum { CERTIFICATE, KEY, CA, REVOKED, FILES };
 /* The files that are reloaded together. Each group extends from its entry up to the next entry. */
 static const int groups[] = {CERTIFICATE, CA, REVOKED, FILES};
 enum { GROUPS = 3 };
-enum { READ_BYTES = 65536 };
 /* An issued certificate is valid for this long in both directions, which tolerates wrong clocks and stays below the 825
  * days that Apple's clients accept. */
 enum { ISSUED_DAYS = 365, RENEW_AFTER_S = 30 * 24 * 3600 };
@@ -80,33 +78,19 @@ static char *open_error(const char *path, int code)
     return xasprintf("open %s: %c%s", path, is_upper ? *reason | 0x20 : *reason, reason + 1);
 }
 
-static char *read_to_end(int fd, const char *path, buf_t *out)
+/* With FILE_ONLY_REGULAR, this never blocks, even if the path has become a FIFO. */
+static char *read_file(const char *path, unsigned flags, buf_t *out)
 {
-    ssize_t len = 0;
-    do {
-        len = read(fd, buf_reserve(out, READ_BYTES), READ_BYTES);
-        buf_advance(out, len > 0 ? (size_t)len : 0);
-    } while ((len > 0 || (len < 0 && errno == EINTR)) && out->len <= LIMIT_TLS_FILE_BYTES);
-    return len < 0   ? open_error(path, errno)
-           : len > 0 ? xasprintf("%s is larger than %u bytes", path, LIMIT_TLS_FILE_BYTES)
-                     : NULL;
-}
-
-/* Reads a regular file. Never blocks, even if the path has become a FIFO. */
-static char *read_file(const char *path, buf_t *out)
-{
-    struct stat info = {0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-    if (fd < 0) {
-        return open_error(path, errno);
+    file_result_t result = file_read(path, LIMIT_TLS_FILE_BYTES, flags, out);
+    if (result.failure == FILE_TOO_LARGE) {
+        return xasprintf("%s is larger than %u bytes", path, LIMIT_TLS_FILE_BYTES);
     }
-    char *error = fstat(fd, &info) < 0    ? open_error(path, errno)
-                  : S_ISDIR(info.st_mode) ? open_error(path, EISDIR)
-                  : S_ISREG(info.st_mode)
-                      ? read_to_end(fd, path, out)
-                      : xasprintf("open %s: is a pipe or a device, not a regular file", path);
-    close(fd);
-    return error;
+    if (result.failure == FILE_NOT_REGULAR) {
+        return S_ISDIR(result.mode)
+                   ? open_error(path, EISDIR)
+                   : xasprintf("open %s: is a pipe or a device, not a regular file", path);
+    }
+    return result.failure ? open_error(path, result.error) : NULL;
 }
 
 /* Returns the bytes that `self`, which may be NULL, has read from this pipe, or NULL if it has not read it. */
@@ -127,7 +111,7 @@ static char *read_first(tls_files_t *self, int file, const tls_paths_t *paths)
     struct stat info;
     if (!paths->allows_pipes || stat(path, &info) < 0 || S_ISREG(info.st_mode) ||
         S_ISDIR(info.st_mode)) {
-        return read_file(path, &self->bytes[file]);
+        return read_file(path, FILE_ONLY_REGULAR, &self->bytes[file]);
     }
     const file_stamp_t pipe = {.device = info.st_dev, .inode = info.st_ino};
     const buf_t *known = find_pipe(self, &pipe);
@@ -137,24 +121,10 @@ static char *read_first(tls_files_t *self, int file, const tls_paths_t *paths)
         buf_append(&self->bytes[file], known->data, known->len);
         return NULL;
     }
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
-    if (fd < 0) {
-        return open_error(path, errno);
-    }
-    char *error = read_to_end(fd, path, &self->bytes[file]);
-    close(fd);
-    return error;
+    return read_file(path, 0, &self->bytes[file]);
 }
 
 /* ---- loading and reloading ---- */
-
-static void wipe(buf_t *self)
-{
-    if (self->data) {
-        explicit_bzero(self->data, self->capacity);
-    }
-    buf_deinit(self);
-}
 
 /* An empty file gets non-NULL data, to distinguish it from a file that is not configured. */
 static tls_file_t content(const tls_files_t *self, int file, pem_skipped_t skipped[FILES])
@@ -263,7 +233,7 @@ static char *reload_group(tls_files_t *self, int first, int end, bool *changed_p
         if (self->pipes[i].inode || !self->paths[i]) {
             buf_append(&fresh[i], self->bytes[i].data, self->bytes[i].len);
         } else {
-            error = read_file(self->paths[i], &fresh[i]);
+            error = read_file(self->paths[i], FILE_ONLY_REGULAR, &fresh[i]);
         }
         is_new |= !slice_equal(buf_slice(&fresh[i]), buf_slice(&self->bytes[i]));
     }
@@ -276,7 +246,7 @@ static char *reload_group(tls_files_t *self, int first, int end, bool *changed_p
         }
     }
     for (int i = first; i < end; i++) {
-        wipe(&fresh[i]);
+        buf_wipe(&fresh[i]);
     }
     return error;
 }
@@ -288,7 +258,7 @@ static char *issue(tls_files_t *self)
                                    .days = ISSUED_DAYS,
                                    .backdate_days = ISSUED_DAYS};
     for (int i = CERTIFICATE; i <= KEY; i++) {
-        wipe(&self->bytes[i]);
+        buf_wipe(&self->bytes[i]);
         self->names[i] = self->names[i] ? self->names[i] : xstrdup("this member's certificate");
     }
     self->issued_s = time(NULL);
@@ -364,10 +334,10 @@ tls_context_t *tls_files_reload_and_log(tls_files_t *self, bool is_first, const 
 bool tls_files_read_validity(const char *path, int64_t *from_s, int64_t *until_s)
 {
     buf_t bytes = {0};
-    char *error = read_file(path, &bytes);
+    char *error = read_file(path, FILE_ONLY_REGULAR, &bytes);
     bool is_read = !error && pem_read_validity(buf_slice(&bytes), from_s, until_s);
     free(error);
-    wipe(&bytes); /* the key may be in the same file */
+    buf_wipe(&bytes); /* the key may be in the same file */
     return is_read;
 }
 
@@ -375,12 +345,12 @@ bool tls_files_matches_host(const char *path, const char *host)
 {
     buf_t bytes = {0};
     STACK_OF(X509) *chain = NULL;
-    char *error = read_file(path, &bytes);
+    char *error = read_file(path, FILE_ONLY_REGULAR, &bytes);
     error = error ? error : pem_read_chain(buf_slice(&bytes), &chain, NULL);
     bool matches = !error && tls_certificate_matches_host(sk_X509_value(chain, 0), host);
     pem_certificates_destroy(&chain);
     free(error);
-    wipe(&bytes);
+    buf_wipe(&bytes);
     return matches;
 }
 
@@ -437,7 +407,7 @@ void tls_files_destroy(tls_files_t **self_p)
         for (int i = 0; i < FILES; i++) {
             free(self->paths[i]);
             free(self->names[i]);
-            wipe(&self->bytes[i]);
+            buf_wipe(&self->bytes[i]);
         }
         free(self->hosts);
         free(self->allowed_names);

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "base/text/host_port.h"
 #include "base/time/clock_shell.h"
 #include "base/xalloc.h"
 
@@ -35,8 +36,8 @@ void tls_log_rejected(tls_log_t *self, const char *address, const char *server_n
                       slice_t certificate_names, const char *error)
 {
     /* A rejected peer retries from a new port each time, so the port is not part of the source. */
-    const char *port = strrchr(address, ':');
-    char *source = xasprintf("%.*s %s", port ? (int)(port - address) : 0, address, error);
+    slice_t host = host_port_parse(slice_str(address)).host;
+    char *source = xasprintf("%.*s %s", (int)host.len, (const char *)host.data, error);
     uint64_t suppressed = 0;
     pthread_mutex_lock(&self->lock);
     bool is_admitted = log_limiter_admit(&self->rejections, 0, slice_str(source),

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "base/text/go_quote.h"
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "net/dial_shell.h"
 
@@ -92,8 +93,6 @@ relay_lookup_t *relay_lookup_of(background_job_t *job)
 
 char *relay_host_of(const char *address)
 {
-    bool is_bracketed = *address == '[';
-    const char *host = address + is_bracketed;
-    const char *end = strrchr(host, is_bracketed ? ']' : ':');
-    return xstrndup(host, end ? (size_t)(end - host) : strlen(host));
+    slice_t host = host_port_parse(slice_str(address)).host;
+    return xstrndup(host.data, host.len);
 }

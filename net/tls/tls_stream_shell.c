@@ -6,9 +6,12 @@
 #include <netdb.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <unistd.h>
+
+#include "base/text/host_port.h"
 
 /* The plaintext that is encrypted at a time. It bounds the extra memory that TLS needs for a client that does not
  * read. */
@@ -143,7 +146,9 @@ void stream_address(const stream_t *self, char *text, size_t size)
     static const char mapped[] = "::ffff:"; /* an IPv4 client of a dual-stack socket */
     bool is_mapped = strncmp(host, mapped, sizeof mapped - 1) == 0 && strchr(host, '.');
     const char *plain = is_mapped ? host + sizeof mapped - 1 : host;
-    (void)snprintf(text, size, strchr(plain, ':') ? "[%s]:%s" : "%s:%s", plain, port);
+    char *address = host_port_join(NULL, plain, port);
+    (void)snprintf(text, size, "%s", address);
+    free(address);
 }
 
 /* Closing a socket with unread input makes the kernel reset the connection, and the peer could lose our last output. So

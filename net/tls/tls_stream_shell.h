@@ -1,5 +1,5 @@
-/* stream: a connected, non-blocking socket with optional TLS. Without TLS it is a thin wrapper around send() and read().
- * Embedded in its owner, which polls the socket with epoll. */
+/* stream: a connected, non-blocking socket with optional TLS. Without TLS it is a thin wrapper around send() and
+ * read(). Embedded in its owner, which polls the socket with epoll. */
 #pragma once
 
 #include "net/tls/tls_session.h"
