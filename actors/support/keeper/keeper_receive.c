@@ -5,7 +5,7 @@
  * store's own head and members are what was announced; the applier will be able to open it; and it is flushed, so
  * that the log may tell of it. While the store cannot begin to flush, it is not said.
  *
- * A snapshot may have any feature level. Its sender has repaired what version 0.1.0 left (store/migrate/migration.h). */
+ * A snapshot may have any feature level. Its sender has repaired what 0.1.0 left (store/migrate/migration.h). */
 #include <stdlib.h>
 
 #include "actors/support/keeper/keeper_state.h"

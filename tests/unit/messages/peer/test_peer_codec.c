@@ -27,7 +27,7 @@ static void assert_bytes(const bytes_t *bytes, const uint8_t *expected, size_t l
 TEST(a_heartbeat_has_these_bytes)
 {
     static const uint8_t golden[] = {
-        0xcc, 0x1d, 0xb4, 0x30, 0x01,                         /* CRC-32C, version */
+        0xfc, 0x81, 0x58, 0xa1, 0x0d,                         /* CRC-32C, version */
         0x09, 0x32, 0x8c, 0x3a, 0x4e, 0x19, 0x18, 0xf8, 0xcd, /* cluster */
         0x11, 0x4d, 0x69, 0x64, 0x21, 0xc5, 0x05, 0x9e, 0x8e, /* from */
         0x19, 0x46, 0xc1, 0xb3, 0x8f, 0x39, 0x3c, 0xbc, 0x91, /* to */
@@ -46,7 +46,7 @@ TEST(a_heartbeat_has_these_bytes)
 TEST(an_append_has_these_bytes)
 {
     static const uint8_t golden[] = {
-        0x7a, 0xe2, 0x89, 0x01, 0x01,                               /* CRC-32C, version */
+        0x80, 0xcb, 0x1d, 0x7a, 0x0d,                               /* CRC-32C, version */
         0x09, 0x32, 0x8c, 0x3a, 0x4e, 0x19, 0x18, 0xf8, 0xcd,       /* cluster */
         0x11, 0x4d, 0x69, 0x64, 0x21, 0xc5, 0x05, 0x9e, 0x8e,       /* from */
         0x19, 0x46, 0xc1, 0xb3, 0x8f, 0x39, 0x3c, 0xbc, 0x91,       /* to */
@@ -196,7 +196,6 @@ TEST(content_must_be_the_kinds)
     slice_t none = slice_str("");
     assert_int_equal(outcome_of_parts(PEER_HEARTBEAT, 11, none), 0);
     assert_int_equal(outcome_of_parts(PEER_WHO, 0, none), 0);
-    assert_int_equal(outcome_of_parts(PEER_TIMEOUT_NOW, 0, none), 0); /* before version 0.10.0 */
     assert_int_equal(outcome_of_parts(PEER_WHO, 200, none), 0); /* of a later version */
     assert_int_equal(outcome_of_parts(PEER_HEARTBEAT, 0, none), PEER_FRAME_MALFORMED);
     assert_int_equal(outcome_of_parts(PEER_HEARTBEAT, 10, none), PEER_FRAME_MALFORMED);

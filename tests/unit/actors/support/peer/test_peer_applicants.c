@@ -225,6 +225,7 @@ TEST(with_join_pings_carry_the_advertised_urls_instead_of_those_in_the_log)
     const peer_cfg_t cfg = {.cluster_id = CLUSTER,
                             .member_id = ME,
                             .incarnation = PROCESS,
+                            .level = FEATURE_LEVEL,
                             .configuration = configuration,
                             .urls = urls,
                             .uses_join = true,

@@ -125,6 +125,13 @@ static sender_t sender(const char *voters, uint64_t history_id)
     return self;
 }
 
+/* The sender answers at the address of the member with its ID, so it is no drill. */
+static sender_t in_place(sender_t self)
+{
+    self.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
+    return self;
+}
+
 /* A member of a cluster with another ID and the same --join, which has led it here. */
 static sender_t namesake(const char *voters)
 {
@@ -195,10 +202,12 @@ TEST(ancestry_and_voters_decide_which_relative_stops)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         core_test_t test = start(cases[i].members, "", cases[i].history, cases[i].leader);
         bool yields = cases[i].stored != CONFLICT_NONE;
-        hear(&test, sender(cases[i].rival_voters, cases[i].rival_history), 1);
+        sender_t rival = sender(cases[i].rival_voters, cases[i].rival_history);
+        rival = rival.header.from == 3 ? in_place(rival) : rival;
+        hear(&test, rival, 1);
         assert_int_equal(seen.own, cases[i].stored);
         assert_int_equal(seen.stored, CONFLICT_NONE);
-        hear(&test, sender(cases[i].rival_voters, cases[i].rival_history), 3);
+        hear(&test, rival, 3);
         assert_int_equal(seen.stored, cases[i].stored);
         assert_int_equal(seen.has_exited, cases[i].stored == CONFLICT_REMOVED);
         assert_int_equal(seen.has_others, !yields && cases[i].leader);
@@ -309,9 +318,7 @@ TEST(a_survivor_that_does_not_know_its_fork_never_stops_a_cluster_with_writes)
     for (int is_serving = 0; is_serving < 2; is_serving++) {
         core_test_t test = start("123", "", ROOT, is_serving ? ME : 0);
         apply_up_to(&test, ROOT, FORK_INDEX, FORK_INDEX);
-        sender_t from = sender("389", CHILD);
-        from.claim.route = QUORAL__PEER_CLAIM__ROUTE__NAMED;
-        hear(&test, from, 5);
+        hear(&test, in_place(sender("389", CHILD)), 5);
         assert_false(seen.has_exited);
         core_test_end(&test);
     }
@@ -353,7 +360,7 @@ TEST(a_used_copy_yields_only_to_an_original_that_still_has_its_address)
 TEST(a_member_that_yields_to_a_relative_does_not_campaign_until_that_has_gone)
 {
     core_test_t test = start("123", "", ROOT, 0);
-    hear(&test, sender("3", CHILD), 1);
+    hear(&test, in_place(sender("3", CHILD)), 1);
     peer_rig_send(&test, ACTOR_ELECTION, 2, PEER_REQ_VOTE);
     collect(&test);
     assert_int_equal(seen.votes_requested, 0);
@@ -547,6 +554,7 @@ TEST(a_restarted_member_knows_the_committed_removals_and_history)
     const peer_cfg_t cfg = {.cluster_id = CLUSTER,
                             .member_id = ME,
                             .incarnation = PROCESS,
+                            .level = FEATURE_LEVEL,
                             .configuration = newest,
                             .committed = committed,
                             .election_timeout_us = TIMEOUT};
@@ -694,6 +702,7 @@ TEST(a_forced_member_does_not_follow_the_old_leader_before_its_first_commit)
     const peer_cfg_t cfg = {.cluster_id = CLUSTER,
                             .member_id = ME,
                             .incarnation = PROCESS,
+                            .level = FEATURE_LEVEL,
                             .configuration = forced,
                             .election_timeout_us = TIMEOUT};
     core_test_t test = core_test_new(ACTOR_PEER, &peer_ops,

@@ -136,6 +136,7 @@ static rig_t *start_rig(const char *path, bool follows_links)
     peer_cfg_t cfg = {.cluster_id = CLUSTER,
                       .member_id = ME,
                       .incarnation = 5,
+                      .level = FEATURE_LEVEL,
                       .configuration = members,
                       .configuration_is_committed = true,
                       .heartbeat_us = 100000,
@@ -294,6 +295,7 @@ TEST(messages_go_both_ways)
     assert_int_equal(msg->kind, MSG_PEER);
     assert_int_equal(msg->u.peer.member, OTHER);
     assert_true(msg->u.peer.content->u.vote.granted);
+    assert_int_equal(wait_for(rig->gateway)->kind, MSG_PEERS_LEVEL);
     msg = wait_for(rig->gateway);
     assert_int_equal(msg->kind, MSG_PEER_STATUS);
     assert_true(msg->u.peer_status.is_active);
