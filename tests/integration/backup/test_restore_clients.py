@@ -11,6 +11,7 @@ from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.secret_cluster import SecretCluster, read_credentials
 from harness.support import wait_until
+from zeromq.subscribers import start_without_history
 
 
 def test_a_restore_ends_locks_unless_it_keeps_the_revision(build, directory):
@@ -79,16 +80,13 @@ def test_welcome_names_a_new_history_from_the_first_moment_of_a_forced_recovery(
 
 
 def test_welcome_is_repeated_on_request_when_the_history_begins(new_cluster):
-    """A cluster has no history until it has elected its first leader."""
-    cluster = new_cluster(zeromq=True, timing=BRISK, start=False)
-    first, second, _ = cluster.members
-    first.start(wait=False)
+    member, last = start_without_history(new_cluster)
     native = support.load_native()
-    plain, asking = (native_client.Client(first.native, heartbeat_ms=1000) for _ in range(2))
+    plain, asking = (native_client.Client(member.native, heartbeat_ms=1000) for _ in range(2))
     welcome = asking.hello(body=native.Hello(awaits_history=True).SerializeToString())
     assert native.Welcome.FromString(welcome).history_id == 0
     plain.hello()
-    second.start(wait=False)
+    last.start(wait=False)
 
     def repeated():
         assert plain.receive(0.01) is None

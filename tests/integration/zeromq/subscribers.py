@@ -13,7 +13,7 @@ import zlib
 
 import grpc
 
-from harness import manual, native_client, resources, support
+from harness import manual, native_client, resources, released, support
 from harness.client import rpc
 from harness.secret_cluster import CredentialCalls, SecretCluster
 from zeromq.store import Store
@@ -48,6 +48,18 @@ while True:
     handle(topic, kind, revision, changes)
     at = at if new == b"0" else new
 """}
+
+
+def start_without_history(new_cluster):
+    """Returns a serving member that has no history ID, and a stopped one whose start makes the cluster choose one.
+
+    This version's leader chooses it at once, but that of 0.24.0 waits until it has heard from every founder.
+    """
+    *majority, member, last = new_cluster(zeromq=True, size=5, start=False).members
+    for old in majority:
+        old.binary = released.version("0.24.0", "quorald").server
+        old.start(wait=old is majority[-1])
+    return member.start(), last
 
 
 def wait_for_history(member, curve=None):

@@ -19,7 +19,7 @@ from harness.secret_cluster import curve_keys
 from security.test_publish_rights import Site
 from zeromq import crowd
 from zeromq.store import Store
-from zeromq.subscribers import wait_for_history
+from zeromq.subscribers import start_without_history, wait_for_history
 
 MB = 1000000
 INTERVAL = "--native-progress-interval=100ms"
@@ -213,18 +213,15 @@ def test_parts_have_at_most_128_changes_and_mix_with_those_of_the_last_release(b
 
 
 def test_a_subscriber_that_comes_before_the_history_id_gets_a_second_state(new_cluster, space):
-    """A cluster has no history ID until it has heard from every founder."""
-    first, second, third = new_cluster(zeromq=True, start=False).members
-    first.start(wait=False)
-    second.start()
-    early = Reader(second, space + b"/a/*", awaits_history=False)
+    member, last = start_without_history(new_cluster)
+    early = Reader(member, space + b"/a/*", awaits_history=False)
     messages = [early.receive()]
-    third.start(wait=False)
-    late = Reader(second, space + b"/a/*")
+    last.start(wait=False)
+    late = Reader(member, space + b"/a/*")
     assert late.update()[:2] == (b"state", 1)
     messages.append(early.receive())
     assert [message[1:3] for message in messages] == [[b"state", b"1"]] * 2
-    Store(second).put(b"/a/k", b"v")
+    Store(member).put(b"/a/k", b"v")
     assert late.update()[:2] == (b"changes", 2)
     messages.append(early.receive())
     assert list(filtered([messages], random.Random(0))) == [(b"1", []), (b"1", []), (b"2", [b"put", b"/a/k", b"v"])]
