@@ -10,7 +10,7 @@ from backup import continuous_guide as guide
 from backup.test_follow import UPLOAD, World, files, world_fixture  # noqa: F401
 from backup.test_follow_faults import shifted_clock
 from deployment.guide_steps import steps
-from harness import disks, manual, released, stores, support
+from harness import disks, manual, stores, support
 from harness.program import Program
 from harness.support import wait_until
 
@@ -215,18 +215,3 @@ def test_the_default_check_finds_a_hole_in_a_long_chain_before_it_is_deleted(wor
     world.follow(upload, RCLONE_CONFIG=str(config)).expect("lacks %s;" % chain)
     wait_until("the chain is deleted", lambda: not chain.exists(), seconds=600)
     assert lost.exists()
-
-
-@pytest.mark.hunt
-def test_the_directory_of_0_20_0_is_continued_and_restored(world: World) -> None:
-    current, world.build = world.build, released.version("0.20.0")
-    world.follow().expect("uploaded")
-    first = world.copy("k", "old")
-    world.stop()
-    world.build = current
-    (world.top / "hang").touch()
-    world.follow(checking(world)).expect("(?s)continuing.*found")
-    world.copy("k", "new")
-    world.stop()
-    assert world.restored("--at=%d" % first, source=world.download(str(first))).get("k") == b"old"
-    assert world.restored(source=world.download("latest")).get("k") == b"new"

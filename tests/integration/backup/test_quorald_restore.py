@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from harness import membership, released, support
+from harness import membership, support
 from harness.client import Ctl
 from harness.cluster import BRISK
 from harness.secret_cluster import SecretCluster, read_credentials
@@ -91,23 +91,6 @@ def test_a_restore_that_waits_for_founders_says_so_and_expires_no_lease(new_clus
     time.sleep(21)  # the TTL
     third.start()
     assert ctl("get", "leased") == "leased\n1\n"
-
-
-@pytest.mark.hunt
-def test_a_restore_by_the_previous_release_is_completed(new_cluster, build, directory):
-    cluster = new_cluster(join=True, timing=BRISK)
-    first, *others = cluster.members
-    backup = save(Ctl(build.ctl, first), directory)
-    membership.kill(cluster, *cluster.members)
-    subprocess.run([released.version(released.NEWEST).server, *first.command()[1:], "restore", backup],
-                   env=first.environment(), check=True)
-    for member in others:
-        run(member, "reset")
-    for member in cluster.members:
-        member.start(wait=False)
-    for member in cluster.members:
-        member.wait_ready(support.PATIENCE_S)
-        assert Ctl(build.ctl, member)("get", "saved") == "saved\n1\n"
 
 
 def test_a_single_member_keeps_its_old_data_and_never_reuses_a_revision(build, directory):

@@ -96,7 +96,7 @@ def leases(client):
     found = {}
     for lease in client.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest()).leases:
         state = client.call("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=lease.ID, keys=True))
-        assert 0 < state.TTL <= state.grantedTTL
+        assert 0 < state.TTL <= state.grantedTTL + 10  # a new leader adds an election timeout
         found[str(lease.ID)] = [state.grantedTTL, sorted(map(text, state.keys))]
     return found
 
@@ -204,7 +204,7 @@ def add_users(client):
         call_auth(client, "UserGrantRole", auth.AuthRequest(name=name, second=role))
 
 
-def write_changes(client, level, rng, tag):
+def write_changes(client, has_users, rng, tag):
     """Makes one change of each kind. `tag` is a number that makes the keys and the lease distinct."""
     for i in range(20):
         client.put("key/%03d" % rng.randrange(100), b"%d:%d:" % (tag, i) + rng.randbytes(i))
@@ -219,7 +219,7 @@ def write_changes(client, level, rng, tag):
         txn.success.add(request_put=rpc.PutRequest(key=b"txn/%d" % i, value=b"%d:%d" % (tag, i)))
     txn.success.add(request_delete_range=rpc.DeleteRangeRequest(key=b"key/0%d" % tag, range_end=b"key/0%d5" % tag))
     client.call("KV/Txn", txn)
-    if level >= LEVEL_USERS:
+    if has_users:
         call_auth(client, "AuthEnable")
         log_in(client, "alice")
         client.put("key/by-alice", str(tag))
@@ -228,11 +228,8 @@ def write_changes(client, level, rng, tag):
         client.token = None
 
 
-def fill(member, level, rng, large=b"0123456789" * 10000):
-    """Writes keys, history, leases and users to a new member, compacts, and returns the compacted revision."""
-    if level > 0:
-        member.wait_for_log("feature level has risen", lambda entry: entry["to"] == level)
-    client = Client(member)
+def write_history(client, has_users, rng, large=b"0123456789" * 10000):
+    """Writes keys, history, leases and optionally users, compacts, and returns the compacted revision."""
     for i in range(150):
         client.put("key/%03d" % (i % 100), b"%d:" % i + rng.randbytes(i % 16))
     client.put(b"\xff\x00\xfe", b"")
@@ -242,13 +239,20 @@ def fill(member, level, rng, large=b"0123456789" * 10000):
         for i in range(keys):
             client.put("leased/%d/%d" % (lease, i), lease=lease)
     client.put("leased/11/0", "moved to another lease", lease=LEASE)
-    if level >= LEVEL_USERS:
+    if has_users:
         add_users(client)
-    write_changes(client, level, rng, 1)
+    write_changes(client, has_users, rng, 1)
     compacted = client.put("key/010", "created again")
     client.compact(compacted, physical=True)
-    write_changes(client, level, rng, 2)
+    write_changes(client, has_users, rng, 2)
     return compacted
+
+
+def fill(member, level, rng, **keywords):
+    """Calls write_history for a new member, once it has reached its feature level."""
+    if level > 0:
+        member.wait_for_log("feature level has risen", lambda entry: entry["to"] == level)
+    return write_history(Client(member), level >= LEVEL_USERS, rng, **keywords)
 
 
 def drop_first_segment(member):
@@ -312,7 +316,7 @@ def write_sample(binary, level, directory):
     member.extra.remove("--snapshot-count=10")
     client = Client(member.start())
     tables = set(glob.glob(data + "/member/store/*/*.ldb"))
-    write_changes(client, level, rng, 3)
+    write_changes(client, level >= LEVEL_USERS, rng, 3)
     if level >= LEVEL_CHECKPOINTS:
         wait_for_checkpoint(member)  # one that is only in the write-ahead log
     descriptions = {"killed": describe(client, level, compacted)}
@@ -327,7 +331,7 @@ def write_sample(binary, level, directory):
             file.write(saved)
 
     client = Client(member.start())
-    write_changes(client, level, rng, 4)
+    write_changes(client, level >= LEVEL_USERS, rng, 4)
     if level >= LEVEL_USERS:
         call_auth(client, "AuthEnable")
         log_in(client, "root")

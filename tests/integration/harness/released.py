@@ -36,6 +36,10 @@ OLDEST_LIVE = "0.24.0"
 LIVE = list(dict.fromkeys([OLDEST_LIVE, NEWEST]))
 
 
+def is_since(name, first):
+    return NAMES.index(name) >= NAMES.index(first)
+
+
 def levels_in_ci(names):
     """Returns samples as test parameters, of which CI runs the last one of each feature level."""
     last = {SAMPLES[name][1]: name for name in names}.values()
@@ -68,6 +72,7 @@ def build(name, *targets):
 
 def version(name, *targets):
     """Builds a version for a test."""
+    assert name in LIVE, "tests use only the stored samples of " + name
     return build(name, *targets)
 
 
@@ -98,8 +103,7 @@ class Sample:
     def __init__(self, name, directory, state):
         self.name = name
         self.data_dir = os.path.join(directory, state)
-        with open(os.path.join(directory, "expected.json"), encoding="utf-8") as file:
-            self.expected = json.load(file)[state]
+        self.expected = extract(name, directory)[state]
         self.revision, self.compacted = self.expected["revision"], self.expected["compacted"]
         snapshot = os.path.join(directory, "snapshot.db")
         self.snapshot = snapshot if state == "killed" and os.path.exists(snapshot) else None
@@ -113,6 +117,14 @@ def sample_archive(name):
     return os.path.join(HOME, "samples", name + ".tar.xz")
 
 
+def extract(name, directory):
+    """Unpacks any sample into `directory`, and returns its expected.json."""
+    with lzma.open(sample_archive(name)) as archive:  # a minimal system has no xz program
+        subprocess.run(["tar", "-x", "--no-same-owner", "-C", directory], input=archive.read(), check=True)
+    with open(os.path.join(directory, "expected.json"), encoding="utf-8") as file:
+        return json.load(file)
+
+
 def sample(name, directory, state="killed"):
     """Unpacks a version's sample under `directory`.
 
@@ -121,6 +133,4 @@ def sample(name, directory, state="killed"):
     """
     directory = os.path.join(directory, "sample-%s-%s" % (name, state))
     os.makedirs(directory)
-    with lzma.open(sample_archive(name)) as archive:  # a minimal system has no xz program
-        subprocess.run(["tar", "-x", "--no-same-owner", "-C", directory], input=archive.read(), check=True)
     return Sample(name, directory, state)

@@ -10,7 +10,7 @@ from harness import membership, released, resources, support
 from harness.client import rpc
 from harness.cluster import CALM
 from harness.support import wait_until
-from storage.common import LimitedServer, expect_fatal_exit
+from storage.common import LimitedServer
 
 from etcd import auth_pb2 as auth  # harness.client has generated it
 
@@ -20,8 +20,8 @@ BUSY = "too many requests"
 ALL = {"key": b"k", "range_end": b"l"}
 
 
-def long_key(common_bytes=0):
-    return b"k" * (1 + common_bytes) + os.urandom((1000000 - common_bytes) // 2).hex().encode()
+def long_key():
+    return b"k" + os.urandom(500000).hex().encode()
 
 
 def error_of(cluster, member, method, request):
@@ -138,19 +138,12 @@ def test_the_largest_requests_are_applied_and_larger_ones_are_refused(new_cluste
 
 @pytest.mark.long
 @pytest.mark.hunt
-@pytest.mark.parametrize("common_bytes", [0, 999000])
-def test_a_store_that_exhausted_version_0_13_is_cleaned_up_in_the_same_memory(new_cluster, directory, common_bytes):
-    old = released.version("0.13.0")
-    cluster = new_cluster(directory=directory, size=1, timing=CALM, make=LimitedServer)
-    member = cluster.leader()
-    current, member.binary = member.binary, old.server
-    membership.kill(cluster, member)
-    cluster.wipe(member)
-    cluster.start()
-    accepted = next(number for number in range(400) if put(cluster, member, long_key(common_bytes)))
-    expect_fatal_exit(member, "out of memory")
-    cluster.disconnect()
-    member.binary = current
+@pytest.mark.parametrize("sample", ["0.13.0-long-keys", "0.13.0-long-prefixes"])
+def test_a_store_that_exhausted_version_0_13_is_cleaned_up_in_the_same_memory(new_cluster, directory, sample):
+    accepted = released.extract(sample, directory)["keys"]
+    cluster = new_cluster(directory=directory, size=1, make=LimitedServer, start=False)
+    member, = cluster.members
+    member.data_dir, member.extra = directory + "/data", list(CALM)  # the sample has the default identity
     member.start(10 * support.PATIENCE_S)  # it reads hundreds of megabytes of keys
     wait_until("all keys are there", lambda: count(cluster, member) >= accepted, 10 * support.PATIENCE_S)
     clean_up(cluster, member)

@@ -23,10 +23,6 @@ from harness.support import PATIENCE_S, wait_until
 
 WRITES = 15  # through each member, between two steps
 TIMING = ["--heartbeat-interval=100", "--election-timeout=3000"]
-# What released servers log about data that is too new for them.
-TOO_NEW = re.compile("is not one that this version can apply|the store's own records are malformed|"
-                     "cannot be applied by this version|the store's metadata is malformed|"
-                     "a record has unknown flags|raises the cluster's feature level above")
 REFUSED = re.compile(rb'"refused a message from a peer".*'
                      rb'the sender only supports feature level \d+, but the cluster is at level \d+')
 
@@ -140,7 +136,7 @@ def check_old_version_is_refused(upgrade, server):
     upgrade.use(server, upgrade.old)
     server.start(wait=False)
     assert server.ends_within(PATIENCE_S)
-    assert any(TOO_NEW.search(line) for line in server.log_fatal())
+    assert any("run a newer version" in line for line in server.log_fatal())
     server.stop()
 
     os.rename(server.data_dir, server.data_dir + ".new")
