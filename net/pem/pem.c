@@ -1,7 +1,6 @@
 #include "net/pem/pem.h"
 
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <stdlib.h>
 
 #include "base/encoding/crc32c.h"
@@ -15,13 +14,6 @@ static char *fail(const char *text, char *cause)
     free(cause);
     ERR_clear_error();
     return error;
-}
-
-/* Keeps OpenSSL from prompting on the terminal. */
-static int no_password(char *out, int size, int is_writing, void *context)
-{
-    (void)out, (void)size, (void)is_writing, (void)context;
-    return -1;
 }
 
 /* ---- damaged blocks ---- */
@@ -59,7 +51,7 @@ static block_counts_t count_blocks(slice_t file)
         counts.damaged += scanner.damage != NULL;
         if (!scanner.damage) {
             counts.blocks++;
-            counts.keys += pem_scanner_has_key_label(&scanner);
+            counts.keys += pem_scanner_label_ends_in(&scanner, PEM_KEY_LABEL);
             counts.certificates += pem_scanner_has_label(&scanner, "CERTIFICATE");
         }
     }
@@ -68,144 +60,72 @@ static block_counts_t count_blocks(slice_t file)
 
 /* ---- certificates ---- */
 
-static bool has_certificate_label(const pem_scanner_t *block)
+/* Returns NULL if the block holds no certificate, or one that is not meant for use. */
+static X509 *read_certificate(const pem_scanner_t *block, bool is_bundle, pem_skipped_t *skipped)
 {
-    return pem_scanner_has_label(block, "CERTIFICATE") ||
-           pem_scanner_has_label(block, "X509 CERTIFICATE");
-}
-
-/* Go refuses trailing data, which in a TRUSTED CERTIFICATE may restrict or reject the certificate.
- * OpenSSL ignores it. */
-static X509 *parse_certificate(slice_t der, bool *has_trailing_data)
-{
-    const unsigned char *at = der.data;
-    X509 *certificate = der.len ? d2i_X509(NULL, &at, (long)der.len) : NULL;
-    *has_trailing_data = certificate && at != der.data + der.len;
+    bool is_plain = pem_scanner_has_label(block, "CERTIFICATE") ||
+                    pem_scanner_has_label(block, "X509 CERTIFICATE");
+    if (block->damage) {
+        skip(skipped, block, block->damage);
+        return NULL;
+    }
+    /* etcd ignores the label altogether. That would trust a CA which an operator has disabled by renaming its label. */
+    if (!is_plain && !(is_bundle && pem_scanner_has_label(block, "TRUSTED CERTIFICATE"))) {
+        return NULL;
+    }
+    const unsigned char *at = block->der.data;
+    X509 *certificate = block->der.len ? d2i_X509(NULL, &at, (long)block->der.len) : NULL;
     ERR_clear_error();
+    if (is_plain && !certificate) {
+        skip(skipped, block, "does not contain a valid certificate");
+    }
+    /* What follows a TRUSTED CERTIFICATE may restrict or reject it. */
+    if (!is_plain && certificate && at != block->der.data + block->der.len) {
+        X509_free(certificate);
+        return NULL;
+    }
     return certificate;
 }
 
-/* The certificates that OpenSSL's reader finds. The list is empty if that reader fails anywhere in the file. */
-static STACK_OF(X509) * read_like_openssl(slice_t file)
+static char *explain_no_certificate(slice_t file, bool is_bundle, const pem_skipped_t *skipped)
 {
-    STACK_OF(X509) *list = sk_X509_new_null();
-    BIO *bio = pem_bio(file);
-    for (X509 *one = NULL; (one = PEM_read_bio_X509(bio, NULL, no_password, NULL));) {
-        sk_X509_push(list, one);
-    }
-    unsigned long code = ERR_peek_last_error();
-    bool is_at_end =
-        ERR_GET_LIB(code) == ERR_LIB_PEM && ERR_GET_REASON(code) == PEM_R_NO_START_LINE;
-    while (!is_at_end && sk_X509_num(list) > 0) {
-        X509_free(sk_X509_pop(list));
-    }
-    BIO_free(bio);
-    ERR_clear_error();
-    return list;
-}
-
-typedef struct {
-    slice_t file;
-    bool is_bundle;
-    STACK_OF(X509) * found;
-    STACK_OF(X509) * relabelled; /* in a bundle: X509 CERTIFICATE and TRUSTED CERTIFICATE */
-    STACK_OF(X509) * by_openssl; /* NULL until it is needed */
-    pem_skipped_t skipped;
-    bool
-        has_other_blocks; /* Go decodes a block that is not a certificate, so etcd refuses the bundle */
-    bool is_malformed; /* a block failed to parse before any certificate was found */
-} certificate_reader_t;
-
-static bool is_read_by_openssl(certificate_reader_t *self, const X509 *certificate)
-{
-    self->by_openssl = self->by_openssl ? self->by_openssl : read_like_openssl(self->file);
-    bool is_found = false;
-    for (int i = 0; i < sk_X509_num(self->by_openssl) && !is_found; i++) {
-        is_found = X509_cmp(sk_X509_value(self->by_openssl, i), certificate) == 0;
-    }
-    ERR_clear_error(); /* X509_cmp parses the extensions, which may be malformed */
-    return is_found;
-}
-
-static void read_block(certificate_reader_t *self, const pem_scanner_t *block)
-{
-    bool is_labelled = has_certificate_label(block);
-    bool has_trailing_data = false;
-    X509 *certificate = !block->damage && (is_labelled || self->is_bundle)
-                            ? parse_certificate(buf_slice(&block->der), &has_trailing_data)
-                            : NULL;
-    bool go_parses = certificate && !block->go_damage && !has_trailing_data;
-    self->has_other_blocks |= !block->go_damage && !go_parses;
-    if ((go_parses && pem_scanner_has_label(block, "CERTIFICATE")) ||
-        (certificate && is_labelled && is_read_by_openssl(self, certificate))) {
-        sk_X509_push(self->found, certificate);
-        return;
-    }
-    /* etcd ignores the label altogether. That would trust a CA which an operator has disabled by renaming its label. */
-    if (go_parses && self->is_bundle &&
-        (is_labelled || pem_scanner_has_label(block, "TRUSTED CERTIFICATE"))) {
-        sk_X509_push(self->relabelled, certificate);
-        return;
-    }
-    if (block->damage || (block->go_damage && (certificate || is_labelled))) {
-        skip(&self->skipped, block, block->go_damage);
-    } else if (go_parses && is_labelled) {
-        skip(&self->skipped, block, "has the obsolete label X509 CERTIFICATE");
-    } else if (is_labelled) {
-        skip(&self->skipped, block, "does not contain a valid certificate");
-        self->is_malformed =
-            sk_X509_num(self->found) <= 0 && pem_scanner_has_label(block, "CERTIFICATE");
-    }
-    X509_free(certificate);
-}
-
-static char *explain_no_certificate(const certificate_reader_t *self)
-{
-    if (self->is_malformed) {
-        return fail("x509: malformed certificate", pem_skipped_text(&self->skipped));
-    }
-    slice_t file = self->file;
-    bool is_bundle = self->is_bundle;
     block_counts_t counts = count_blocks(file);
     if (!is_bundle && counts.blocks == 1 && counts.keys == 1 && counts.damaged == 0) {
         return xstrdup("tls: failed to find certificate PEM data in certificate input, but did "
                        "find a private key; PEM inputs may have been switched");
     }
-    return fail(is_bundle ? "no CA certificate found"
-                : counts.blocks
-                    ? "tls: failed to find \"CERTIFICATE\" PEM block in certificate input"
-                    : "tls: failed to find any PEM data in certificate input",
-                self->skipped.count && !counts.damaged ? pem_skipped_text(&self->skipped)
-                                                       : pem_diagnose(file));
+    return fail(
+        counts.certificates ? "x509: malformed certificate"
+        : is_bundle         ? "no CA certificate found"
+        : counts.blocks     ? "tls: failed to find \"CERTIFICATE\" PEM block in certificate input"
+                            : "tls: failed to find any PEM data in certificate input",
+        counts.certificates || (skipped->count && !counts.damaged) ? pem_skipped_text(skipped)
+                                                                   : pem_diagnose(file));
 }
 
 static char *read_certificates(slice_t file, bool is_bundle, STACK_OF(X509) * *out,
                                pem_skipped_t *skipped_out)
 {
     pem_scanner_t scanner = {.rest = file};
-    certificate_reader_t self = {.file = file,
-                                 .is_bundle = is_bundle,
-                                 .found = sk_X509_new_null(),
-                                 .relabelled = sk_X509_new_null()};
-    /* The first certificate of a chain is the identity, so a later one must not take its place. */
-    while ((is_bundle || !self.is_malformed) && pem_scanner_next(&scanner)) {
-        read_block(&self, &scanner);
+    pem_skipped_t skipped = {0};
+    *out = NULL;
+    while (pem_scanner_next(&scanner)) {
+        X509 *certificate = read_certificate(&scanner, is_bundle, &skipped);
+        if (certificate) {
+            *out = *out ? *out : sk_X509_new_null();
+            if (sk_X509_push(*out, certificate) <= 0) {
+                abort(); /* out of memory, as in xmalloc */
+            }
+        } else if (!*out && !is_bundle && !scanner.damage &&
+                   pem_scanner_has_label(&scanner, "CERTIFICATE")) {
+            break; /* the first certificate is the identity, so a later one must not take its place */
+        }
     }
     pem_scanner_deinit(&scanner);
-    while (!self.has_other_blocks && sk_X509_num(self.relabelled) > 0) {
-        sk_X509_push(self.found, sk_X509_shift(self.relabelled));
+    if (*out && skipped_out) {
+        *skipped_out = skipped;
     }
-    pem_certificates_destroy(&self.relabelled);
-    pem_certificates_destroy(&self.by_openssl);
-    *out = self.found;
-    if (sk_X509_num(*out) <= 0) {
-        pem_certificates_destroy(out);
-        return explain_no_certificate(&self);
-    }
-    if (skipped_out) {
-        *skipped_out = self.skipped;
-    }
-    return NULL;
+    return *out ? NULL : explain_no_certificate(file, is_bundle, &skipped);
 }
 
 char *pem_read_chain(slice_t file, STACK_OF(X509) * *out, pem_skipped_t *skipped)
@@ -275,51 +195,33 @@ static EVP_PKEY *parse_pkcs8_v2(slice_t der)
     return key;
 }
 
-/* PKCS#1, PKCS#8 or SEC 1, with one of the algorithms that Go supports. */
+/* PKCS#1, PKCS#8 or SEC 1. */
 static EVP_PKEY *parse_private_key(slice_t der)
 {
     const unsigned char *at = der.data;
-    EVP_PKEY *key = der.len ? d2i_AutoPrivateKey(NULL, &at, (long)der.len) : NULL;
-    key = key || der.len == 0 ? key : parse_pkcs8_v2(der);
-    if (key && !EVP_PKEY_is_a(key, "RSA") && !EVP_PKEY_is_a(key, "EC") &&
-        !EVP_PKEY_is_a(key, "ED25519")) {
-        EVP_PKEY_free(key);
-        key = NULL;
-    }
-    return key;
+    EVP_PKEY *key = d2i_AutoPrivateKey(NULL, &at, (long)der.len);
+    return key ? key : parse_pkcs8_v2(der);
 }
 
-/* Moves to the first intact block, or to the first one that is labelled as a private key. */
-static bool find_block(pem_scanner_t *scanner, bool needs_key_label)
+/* Moves to the next intact block whose label ends in the words of `label`. "" matches every label. */
+static bool find_block(pem_scanner_t *scanner, const char *label)
 {
     while (pem_scanner_next(scanner)) {
-        if (!scanner->damage && (!needs_key_label || pem_scanner_has_key_label(scanner))) {
+        if (!scanner->damage && (!*label || pem_scanner_label_ends_in(scanner, label))) {
             return true;
         }
     }
     return false;
 }
 
-static EVP_PKEY *find_private_key(slice_t file, bool needs_key_label)
+static EVP_PKEY *find_key(slice_t file, const char *label, EVP_PKEY *(*parse)(slice_t der))
 {
     pem_scanner_t scanner = {.rest = file};
-    bool is_found = false;
-    bool has_earlier_key = false; /* in a block that only OpenSSL decodes */
-    while ((is_found = find_block(&scanner, needs_key_label)) && scanner.go_damage) {
-        has_earlier_key = true;
+    EVP_PKEY *key = NULL;
+    while (!key && find_block(&scanner, label)) {
+        key = scanner.der.len ? parse(buf_slice(&scanner.der)) : NULL;
     }
-    EVP_PKEY *key = is_found ? parse_private_key(buf_slice(&scanner.der)) : NULL;
     pem_scanner_deinit(&scanner);
-    if (!key ||
-        has_earlier_key) { /* OpenSSL also knows more algorithms, such as Ed448 and RSA-PSS */
-        BIO *bio = pem_bio(file);
-        EVP_PKEY *other = PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL);
-        BIO_free(bio);
-        if (other) {
-            EVP_PKEY_free(key);
-            key = other;
-        }
-    }
     ERR_clear_error();
     return key;
 }
@@ -333,15 +235,14 @@ static char *explain_key_block(const pem_scanner_t *block)
     if (pem_scanner_has_label(block, "OPENSSH PRIVATE KEY")) {
         return xstrdup("the key is in OpenSSH's format; convert it with `ssh-keygen -p -m PKCS8`");
     }
-    return xasprintf("the PEM block at line %zu %s", block->line,
-                     block->go_damage ? block->go_damage
-                                      : "does not contain a PKCS#1, PKCS#8 or SEC 1 key");
+    return xasprintf("the PEM block at line %zu does not contain a PKCS#1, PKCS#8 or SEC 1 key",
+                     block->line);
 }
 
 static char *explain_no_private_key(slice_t file, bool is_for_tls)
 {
     pem_scanner_t scanner = {.rest = file};
-    char *cause = find_block(&scanner, true) ? explain_key_block(&scanner) : NULL;
+    char *cause = find_block(&scanner, PEM_KEY_LABEL) ? explain_key_block(&scanner) : NULL;
     pem_scanner_deinit(&scanner);
     if (!is_for_tls) {
         return fail("no private key found", cause ? cause : pem_diagnose(file));
@@ -362,13 +263,13 @@ static char *explain_no_private_key(slice_t file, bool is_for_tls)
 
 char *pem_read_private_key(slice_t file, EVP_PKEY **out)
 {
-    *out = find_private_key(file, true);
+    *out = find_key(file, PEM_KEY_LABEL, parse_private_key);
     return *out ? NULL : explain_no_private_key(file, true);
 }
 
 char *pem_read_signing_key(slice_t file, EVP_PKEY **out)
 {
-    *out = find_private_key(file, false);
+    *out = find_key(file, "", parse_private_key);
     return *out ? NULL : explain_no_private_key(file, false);
 }
 
@@ -376,41 +277,19 @@ char *pem_read_signing_key(slice_t file, EVP_PKEY **out)
 static EVP_PKEY *parse_public_key(slice_t der)
 {
     const unsigned char *at = der.data;
-    bool has_trailing_data = false;
     EVP_PKEY *key = d2i_PUBKEY(NULL, &at, (long)der.len);
-    X509 *certificate = key ? NULL : parse_certificate(der, &has_trailing_data);
-    key = certificate && !has_trailing_data ? X509_get_pubkey(certificate) : key;
+    at = der.data;
+    X509 *certificate = key ? NULL : d2i_X509(NULL, &at, (long)der.len);
+    key = certificate ? X509_get_pubkey(certificate) : key;
     X509_free(certificate);
     at = der.data;
     return key ? key : d2i_PublicKey(EVP_PKEY_RSA, NULL, &at, (long)der.len);
 }
 
-/* The first PUBLIC KEY, or else the key of the first certificate. */
-static EVP_PKEY *read_public_key_like_openssl(slice_t file)
-{
-    BIO *bio = pem_bio(file);
-    EVP_PKEY *key = PEM_read_bio_PUBKEY(bio, NULL, no_password, NULL);
-    if (!key && BIO_reset(bio) == 1) {
-        X509 *certificate = PEM_read_bio_X509(bio, NULL, no_password, NULL);
-        key = certificate ? X509_get_pubkey(certificate) : NULL;
-        X509_free(certificate);
-    }
-    BIO_free(bio);
-    return key;
-}
-
 char *pem_read_public_key(slice_t file, EVP_PKEY **out)
 {
-    pem_scanner_t scanner = {.rest = file};
-    *out = read_public_key_like_openssl(file);
-    while (!*out && pem_scanner_next(&scanner)) {
-        if (!scanner.go_damage) { /* etcd reads only the first block */
-            *out = scanner.der.len ? parse_public_key(buf_slice(&scanner.der)) : NULL;
-            break;
-        }
-    }
-    pem_scanner_deinit(&scanner);
-    ERR_clear_error();
+    *out = find_key(file, "PUBLIC KEY", parse_public_key);
+    *out = *out ? *out : find_key(file, "", parse_public_key);
     return *out ? NULL : fail("no public key found", pem_diagnose(file));
 }
 

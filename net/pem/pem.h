@@ -1,6 +1,5 @@
 /* pem: reads certificates, keys and revocation lists from the contents of PEM files. It accepts what etcd accepts
- * (Go's encoding/pem, crypto/tls and crypto/x509) and what OpenSSL's own reader accepts. The rules are never mixed: a
- * certificate or key that Go would not read is used only if OpenSSL reads it from the file as a whole. Pure.
+ * (Go's encoding/pem, crypto/tls and crypto/x509) and what OpenSSL's own reader accepts. Pure.
  *
  * Each function returns NULL on success. Otherwise it returns an error that the caller frees, and *out is NULL. An
  * error starts with Go's text where Go has one, because users search for it, and ends with the cause. */
@@ -15,14 +14,14 @@
 char *pem_read_chain(slice_t file, STACK_OF(X509) * *out, pem_skipped_t *skipped)
     __attribute__((warn_unused_result));
 /* Like pem_read_chain, for a bundle of CA certificates. As in etcd, a TRUSTED CERTIFICATE without trust settings is
- * accepted if every block is a certificate. */
+ * accepted too. */
 char *pem_read_bundle(slice_t file, STACK_OF(X509) * *out, pem_skipped_t *skipped)
     __attribute__((warn_unused_result));
 void pem_certificates_destroy(STACK_OF(X509) * *self_p); /* nulls the pointer; accepts NULL */
 
-/* The first block whose label ends in PRIVATE KEY. It may hold PKCS#1, PKCS#8 or SEC 1, whatever the label says. */
+/* The first key whose label ends in PRIVATE KEY. It may be in PKCS#1, PKCS#8 or SEC 1, whatever the label says. */
 char *pem_read_private_key(slice_t file, EVP_PKEY **out) __attribute__((warn_unused_result));
-/* Keys for JWTs, where etcd ignores the label of the first block. A public key may be inside a certificate. */
+/* Keys for JWTs, where etcd ignores the label. A public key may be inside a certificate. */
 char *pem_read_signing_key(slice_t file, EVP_PKEY **out) __attribute__((warn_unused_result));
 char *pem_read_public_key(slice_t file, EVP_PKEY **out) __attribute__((warn_unused_result));
 

@@ -152,7 +152,7 @@ static char *describe_block(const pem_scanner_t *block)
             return xasprintf("the file contains %s", labels[i].text);
         }
     }
-    if (pem_scanner_has_key_label(block)) {
+    if (pem_scanner_label_ends_in(block, PEM_KEY_LABEL)) {
         return xstrdup("the file contains a private key");
     }
     buf_t text = {0};

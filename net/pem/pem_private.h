@@ -4,8 +4,9 @@
 #include "base/buf.h"
 #include "net/pem/pem.h"
 
-#define PEM_BEGIN "-----BEGIN "
-#define PEM_END   "-----END "
+#define PEM_BEGIN     "-----BEGIN "
+#define PEM_END       "-----END "
+#define PEM_KEY_LABEL "PRIVATE KEY"
 
 /* Walks over the blocks of a file, including the damaged ones. Start with {.rest = file}. */
 typedef struct {
@@ -17,20 +18,17 @@ typedef struct {
     slice_t label;      /* such as CERTIFICATE */
     buf_t der;          /* its decoded content */
     const char *damage; /* NULL, or why it cannot be decoded: "has no END line" */
-    /* NULL, or why Go cannot decode it. If only this is set, OpenSSL has decoded the block. */
-    const char *go_damage;
-    bool lacks_begin; /* the block is an END line without a valid BEGIN line */
+    bool lacks_begin;   /* the block is an END line without a valid BEGIN line */
 } pem_scanner_t;
 
 /* Moves to the next block. Returns false at the end of the file. */
 bool pem_scanner_next(pem_scanner_t *self);
 bool pem_scanner_has_label(const pem_scanner_t *self, const char *label);
-bool pem_scanner_has_key_label(const pem_scanner_t *self);
+/* "EC PRIVATE KEY" ends in the words "PRIVATE KEY", and "MYPRIVATE KEY" does not. */
+bool pem_scanner_label_ends_in(const pem_scanner_t *self, const char *words);
 void pem_scanner_deinit(pem_scanner_t *self); /* erases the decoded content */
 
 bool pem_contains(slice_t bytes, const char *text);
-/* A read-only BIO over the bytes. */
-BIO *pem_bio(slice_t bytes);
 
 /* Explains what a file contains instead of what was expected. Never quotes key material. The caller frees it. */
 char *pem_diagnose(slice_t file);

@@ -162,13 +162,12 @@ TEST(pkcs8_may_include_the_public_key)
     EVP_PKEY_free(key);
 }
 
-TEST(algorithms_that_go_lacks_need_their_standard_label)
+TEST(algorithms_that_go_lacks_are_read)
 {
     fixture_t *f = *state;
     EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "ED448");
     unsigned char *der = NULL;
     expect_key(pem_read_private_key, wrap(f, "PRIVATE KEY", i2d_PrivateKey(key, &der), &der), key);
-    expect_no_key(wrap(f, "ED448 PRIVATE KEY", i2d_PrivateKey(key, &der), &der), "failed to parse");
     EVP_PKEY_free(key);
 }
 
@@ -237,7 +236,9 @@ TEST(what_only_openssl_accepts_stays_accepted)
     fixture_t *f = *state;
     char *marked = xasprintf("\xef\xbb\xbf%s", f->one.certificate);
     expect_bundle(join(f, marked, marked, ""), 2, 0);
-    expect_bundle(join(f, marked, "\n", marked), 1, 1);
+    expect_bundle(join(f, marked, "\n", marked), 2, 0);
+    expect_bundle(replace(f, f->one.certificate, "\n", "\xc2\xa0\f\n"), 1, 0);
+    expect_bundle(replace(f, f->one.certificate, "-----END", "--\n-----END"), 1, 0);
     expect_bundle(replace(f, f->one.certificate, "\n", "\r\r\n"), 1, 0);
     expect_bundle(replace(f, f->one.certificate, "CERTIFICATE", "X509 CERTIFICATE"), 1, 0);
     (void)replace(f, f->one.certificate, "-----END CERTIFICATE-----\n", "");
@@ -247,31 +248,21 @@ TEST(what_only_openssl_accepts_stays_accepted)
     free(marked);
 }
 
-/* Each of these files has one feature that Go refuses and one that OpenSSL refuses. */
-TEST(the_rules_of_go_and_openssl_are_not_mixed)
+TEST(the_first_usable_key_is_read_and_a_public_key_precedes_a_certificate)
 {
-    static const char mark[] = "\xef\xbb\xbf";
+    static const char ssh[] =
+        "-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n-----END OPENSSH PRIVATE KEY-----\n";
     fixture_t *f = *state;
+    unsigned char *der = NULL;
     EVP_PKEY *key = NULL;
-    (void)replace(f, f->two.certificate, "\n", "\n\n");
-    char *spaced = buf_take_text(&f->file);
-    expect_bundle(join(f, mark, f->one.certificate, spaced), 1, 1);
-    expect_no_chain(replace(f, spaced, "CERTIFICATE", "X509 CERTIFICATE"), "obsolete label");
-    expect_cause(pem_read_public_key(join(f, f->one.key, spaced, ""), &key), "no public key");
-
-    (void)replace(f, f->one.certificate, "CERTIFICATE", "TRUSTED CERTIFICATE");
-    char *relabelled = buf_take_text(&f->file);
-    expect_bundle(join(f, relabelled, f->two.certificate, ""), 2, 0);
-    expect_bundle(join(f, relabelled, f->two.certificate, f->two.key), 1, 0);
-    expect_bundle(join(f, mark, relabelled, f->two.certificate), 1, 1);
-
-    (void)replace(f, f->one.key, "PRIVATE", "ECDSA PRIVATE");
-    char *ecdsa = buf_take_text(&f->file);
-    expect_no_key(join(f, mark, ecdsa, ""), "byte order mark");
-    expect_key(pem_read_private_key, join(f, mark, f->one.key, f->two.key), f->key);
-    free(ecdsa);
-    free(relabelled);
-    free(spaced);
+    expect_key(pem_read_private_key, join(f, ssh, f->one.key, f->two.key), f->key);
+    (void)wrap(f, "PUBLIC KEY", i2d_PUBKEY(f->key, &der), &der);
+    char *public_key = buf_take_text(&f->file);
+    expect_key(pem_read_public_key, join(f, f->two.certificate, public_key, ""), f->key);
+    expect_key(pem_read_public_key, join(f, f->two.key, f->one.certificate, ""), f->key);
+    expect_cause(pem_read_public_key(slice_str(f->one.key), &key), "no public key");
+    expect_cause(pem_read_signing_key(slice_str(public_key), &key), "no private key");
+    free(public_key);
 }
 
 TEST(a_ca_that_was_disabled_by_renaming_its_label_is_not_trusted)
@@ -308,7 +299,7 @@ TEST(a_bundle_skips_damaged_blocks_and_counts_them)
     expect_bundle(join(f, f->one.certificate, f->one.key, ""), 1, 0);
     expect_no_chain(join(f, damaged[2], f->one.certificate, ""), "x509: malformed certificate");
 
-    /* Go skips this block. OpenSSL decodes the text before the hyphen, which is not a certificate. */
+    /* The text before the hyphen is truncated, so the block is damage and not the identity. */
     static const char hyphen[] = "-----BEGIN CERTIFICATE-----\nMIIB-A\n-----END CERTIFICATE-----\n";
     STACK_OF(X509) *chain = NULL;
     assert_null(pem_read_chain(join(f, hyphen, f->one.certificate, ""), &chain, NULL));
@@ -443,6 +434,7 @@ TEST(no_truncation_or_lost_byte_silently_drops_a_revocation_list)
     }
     assert_int_equal(count_crls(join(f, list, "--- another CA ---\n", list)), 2);
     assert_int_equal(count_crls(slice(list, len + 1)), 1);
+    assert_int_equal(count_crls(replace(f, list, "-\nM", "-\nNote: two\n lines.\n\nM")), 1);
     free(list);
 }
 
