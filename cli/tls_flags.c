@@ -77,7 +77,7 @@ static void use_credentials(const cli_t *cli, const credentials_file_t *file,
     const char *path = flags_string(&cli->flags, "credentials");
     if (!paths->ca[0]) {
         cfg->ca = (tls_file_t){.bytes = slice_str(file->ca), .path = path};
-        cfg->requires_openssl = true;
+        cfg->is_strict = true;
     }
     if (!paths->certificate[0]) {
         cfg->certificate = (tls_file_t){.bytes = slice_str(file->certificate), .path = path};

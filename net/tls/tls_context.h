@@ -32,9 +32,9 @@ typedef struct {
     tls_file_t revoked; /* CRLs in PEM or DER; optional */
     /* Accept a certificate that has expired, if its chain has not. The owner must then enforce the expiry itself. */
     bool accepts_expired;
-    /* Only OpenSSL's verifier can accept a certificate. This is for the CA of a cluster secret, whose certificates need
-     * none of the exceptions in tls_chain.h. */
-    bool requires_openssl;
+    /* None of the exceptions in tls_chain.h applies, and host names match only by OpenSSL's rules. This is for the CA
+     * of a cluster secret, whose certificates need no more. */
+    bool is_strict;
     bool allows_anonymous; /* a server that verifies also accepts clients without a certificate */
     /* Comma-separated names, one of which the other side's certificate must match. "" or NULL allows any. */
     const char *allowed_names;
@@ -50,5 +50,9 @@ tls_context_t *tls_context_new(const tls_cfg_t *cfg, char **error_p)
     __attribute__((warn_unused_result));
 /* Returns whether our own certificate has expired, in which case the other side will reject it. */
 bool tls_context_is_expired(const tls_context_t *self, int64_t unix_s);
+/* Returns why OpenSSL refuses our own chain although etcd may accept it, or NULL. The caller frees the text. The other
+ * side is taken to trust the CAs that we trust. It is no error if they have not signed the chain, if its dates or
+ * usages do not fit, or if there is none. */
+char *tls_context_check_own_chain(const tls_context_t *self) __attribute__((warn_unused_result));
 tls_context_t *tls_context_ref(tls_context_t *self);
 void tls_context_unref(tls_context_t **self_p); /* nulls the pointer; accepts NULL */

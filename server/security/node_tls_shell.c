@@ -172,6 +172,19 @@ static void warn_of_damage(log_t *log, const tls_files_t *files, const tls_files
     free(damage);
 }
 
+/* A member that the others refuse would only log failed handshakes, after it has upgraded its data. */
+static char *check_own_chain(const tls_files_t *files, const tls_paths_t *paths)
+{
+    char *reason =
+        paths->certificate_flag ? tls_context_check_own_chain(tls_files_context(files)) : NULL;
+    char *error = reason ? xasprintf("--%s=%s: members and quoralctl would refuse this certificate "
+                                     "chain, so reissue it: %s",
+                                     paths->certificate_flag, paths->certificate, reason)
+                         : NULL;
+    free(reason);
+    return error;
+}
+
 static char *open_server(const tls_options_t *tls, tls_paths_t paths, log_t *log,
                          tls_files_t **files_p)
 {
@@ -180,7 +193,7 @@ static char *open_server(const tls_options_t *tls, tls_paths_t paths, log_t *log
     *files_p = tls_files_new(&paths, &cfg, &error);
     warn_of_mode(log, paths.key);
     warn_of_damage(log, *files_p, NULL);
-    return error;
+    return error ? error : check_own_chain(*files_p, &paths);
 }
 
 char *node_tls_open(const options_t *options, log_t *log, tls_files_t **files_p)
@@ -213,7 +226,7 @@ static char *issue(const options_t *options, const tls_ca_t *ca, tls_cfg_t cfg, 
 {
     char *error = NULL;
     cfg.ca = (tls_file_t){.bytes = slice_str(options->secret.ca), .path = options->secret_path};
-    cfg.requires_openssl = true;
+    cfg.is_strict = true;
     *files_p = tls_files_new(&(tls_paths_t){.issuer = ca, .hosts = hosts}, &cfg, &error);
     return error;
 }
@@ -260,7 +273,7 @@ static char *open_client(const tls_options_t *tls, tls_paths_t paths, tls_files_
         paths.key_flag = "peer-client-key-file";
     }
     *files_p = tls_files_new(&paths, &cfg, &error);
-    return error;
+    return error || !tls->is_on ? error : check_own_chain(*files_p, &paths);
 }
 
 static void write_log(void *context, bool is_warning, const char *text, const log_field_t *fields)

@@ -1,5 +1,5 @@
 /* Judges certificate chains for test_go_chains.py with handshakes in memory: once with Quoral's TLS sessions at both
- * ends, and once with plain libssl, which stands for the releases before 0.8.
+ * ends, and once with plain libssl.
  *
  * Standard input holds the fields of case_t for each chain, each ended by a zero byte. Each line of output is
  * "<1 if libssl accepts the chain, else 0> <Quoral's error, or nothing>". */

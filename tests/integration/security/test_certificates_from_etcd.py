@@ -2,13 +2,14 @@
 
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 
 from harness import support
 from harness.certificates import KEY, Pair
 from harness.client import Ctl
-from harness.tls_server import LOCAL, PeerTlsServer, pair_flags, peer_flags
+from harness.tls_server import LOCAL, PeerTlsServer, TlsServer, pair_flags, peer_flags
 
 BOTH_ROLES = "extendedKeyUsage=serverAuth,clientAuth"
 NAMES = "subjectAltName=" + LOCAL
@@ -23,6 +24,11 @@ RECIPES = {
                                                "authorityKeyIdentifier=keyid,issuer:always"]),
     "kubernetes-cfssl": (RSA, "/CN=ca", [NAMES, BOTH_ROLES, "keyUsage=critical,digitalSignature,keyEncipherment",
                                          "basicConstraints=critical,CA:FALSE", "authorityKeyIdentifier=none"]),
+    # Vault's default role, and cert-manager's with the usages "server auth" and "client auth" and a SPIFFE name.
+    "vault": (RSA, "/CN=member", [NAMES, BOTH_ROLES,
+                                  "keyUsage=critical,digitalSignature,keyEncipherment,keyAgreement"]),
+    "cert-manager": (KEY, "/", ["subjectAltName=critical,%s,URI:spiffe://cluster.local/ns/etcd" % LOCAL, BOTH_ROLES,
+                                "basicConstraints=critical,CA:FALSE", "subjectKeyIdentifier=none"]),
     "ecdsa-without-signing": (KEY, "/CN=member", [NAMES, "keyUsage=keyEncipherment", "nsCertType=server",
                                                   "extendedKeyUsage=anyExtendedKeyUsage"]),
 }
@@ -40,6 +46,7 @@ def issue(authority, directory, key_type, subject, extensions):
 
 
 @pytest.mark.parametrize("recipe, version", [("kubernetes-openssl", "TLS1.3"), ("kubernetes-cfssl", "TLS1.3"),
+                                             ("vault", "TLS1.2"), ("cert-manager", "TLS1.3"),
                                              ("ecdsa-without-signing", "TLS1.2")])
 def test_one_certificate_serves_members_peers_and_clients(build, new_cluster, directory, authority, etcdctl, recipe,
                                                           version):
@@ -55,6 +62,29 @@ def test_one_certificate_serves_members_peers_and_clients(build, new_cluster, di
     flags = ["--cacert=" + authority.cert, "--cert=" + pair.cert, "--key=" + pair.key]
     assert Ctl(etcdctl, cluster.members[0], flags=flags)("put", "a", "b") == "OK\n"
     assert Ctl(build.ctl, cluster.members[1], flags=flags)("get", "a") == "a\nb\n"
+
+
+def test_member_with_a_chain_that_only_go_accepts_stops_before_it_changes_data(new_member, directory, authority):
+    good = authority.issue("good", LOCAL)
+    bad = issue(authority, directory, KEY, "/CN=member", [NAMES, "nsCertType=DER:0500"])
+    data = Path(directory, "data")
+    new_member(*peer_flags(good, authority.cert), data_dir=str(data), kind=PeerTlsServer).stop()
+
+    def contents():
+        return {path: path.read_bytes() for path in data.rglob("*") if path.is_file() and path.name != "LOCK"}
+
+    before = contents()
+    assert before
+    outgoing = ["--peer-client-cert-file=" + bad.cert, "--peer-client-key-file=" + bad.key]
+    for flag, kind, flags in (("cert-file", TlsServer, pair_flags(bad)),
+                              ("peer-cert-file", PeerTlsServer, peer_flags(bad, authority.cert)),
+                              ("peer-client-cert-file", PeerTlsServer, peer_flags(good, authority.cert) + outgoing)):
+        server = new_member(*flags, data_dir=str(data), kind=kind, start=False).start(wait=False)
+        assert server.process.wait(support.PATIENCE_S) == 1
+        error = "\n".join(server.log_fatal())
+        assert "--%s=%s: " % (flag, bad.cert) in error and "it has an invalid nsCertType extension" in error
+    assert contents() == before
+    new_member(*peer_flags(bad, authority.cert), data_dir=directory + "/plain")  # its peer URLs do not use TLS
 
 
 HOSTS = """127.0.0.1 localhost

@@ -1,7 +1,7 @@
-"""Quoral accepts the certificate chains that Go accepts, and those that it accepted before, and no others.
+"""Quoral accepts the certificate chains that plain OpenSSL accepts, and all but a few of those that Go accepts.
 
 tests/reference/chains generates the chains and judges them with Go's crypto/tls. programs/judge_chains.c judges them
-with Quoral's TLS sessions, and with plain libssl in place of the releases before 0.8.
+with Quoral's TLS sessions, and with plain libssl.
 """
 
 import collections
@@ -19,9 +19,10 @@ FIELDS = ("role", "version", "host", "allowed_name", "allowed_cn", "chain", "key
 UNKNOWN_CA = "unknown authority"
 OTHER_HOST = "certificate is valid for"
 CONSTRAINT = "not authorized to sign for this name"
+NEEDS_EXCEPTION = "nsCertType for email"  # the trait goOnly in traits.go
 
-# Go refuses these. OpenSSL accepts them, so Quoral always has. Each trait maps to a part of Go's error.
-ACCEPTED_BEFORE = {
+# Go refuses these. OpenSSL accepts them, and so does Quoral. Each trait maps to a part of Go's error.
+ONLY_OPENSSL_ACCEPTS = {
     "issuer name in another encoding": UNKNOWN_CA,
     "issuer name in another case": UNKNOWN_CA,
     "SHA-224 signature": UNKNOWN_CA,
@@ -52,13 +53,19 @@ ACCEPTED_BEFORE = {
     "permitted subject": "unhandled critical extension",  # Go does not handle directoryName constraints
 }
 
-# Go accepts these, and Quoral refuses them on purpose. Each trait maps to a pattern for Quoral's error.
-STILL_REFUSED = {
+# Go accepts these, and Quoral refuses them as OpenSSL does. Each trait maps to a pattern for Quoral's error.
+ONLY_GO_ACCEPTS = {
     "RSA key of 1024 bits": "key is too weak for OpenSSL's security level",
-    "subject is not permitted": "the subject violates a directoryName constraint",
-    "excluded address in mapped form": "is excluded by a constraint",
-    # Only with TLS 1.2: an ECDSA server refuses to use the leaf, and an Ed25519 server's client refuses to accept it.
-    "leaf with an unreadable nsCertType": "handshake failure|ecc cert not for signing",
+    "subject is not permitted": "has a subject, which is refused",
+    "subject email under constraints": "has a subject, which is refused",
+    "email in a permitted subdomain": 'has the name "email:',
+    "URI in a permitted subdomain": 'has the name "URI:',
+    "unusual time": "malformed certificate",
+    "CA with an empty keyUsage": "malformed certificate",
+    "leaf keyUsage for something else": "such as an empty keyUsage",
+    "CA with an unreadable nsCertType": "invalid nsCertType",
+    # With TLS 1.2, an ECDSA server does not even use this leaf.
+    "leaf with an unreadable nsCertType": "invalid nsCertType|handshake failure",
 }
 
 
@@ -80,21 +87,24 @@ def classify(case, libssl_accepts, error):
     go_accepts, accepts = not case["error"], not error
     # Traits affect each other's errors, so the lists above are matched exactly only for a trait that appears alone.
     traits, is_alone = case["traits"], len(case["traits"]) == 1
-    accepted_before = libssl_accepts and not case["barred"]
-    if accepted_before and not accepts:
-        return "WRONG: no longer accepted"
+    openssl_accepts = libssl_accepts and not case["barred"]
+    if openssl_accepts and not accepts:
+        return "WRONG: OpenSSL accepts it"
     if go_accepts and accepts:
-        return "accepted" if accepted_before else "accepted since 0.8"
+        return "accepted" if openssl_accepts else "accepted by an exception"
     if go_accepts:
-        is_listed = any(not is_alone or re.search(STILL_REFUSED[trait], error)
-                        for trait in traits if trait in STILL_REFUSED)
-        return "still refused" if is_listed else "WRONG: only Go accepts it"
+        is_listed = any(not is_alone or re.search(ONLY_GO_ACCEPTS[trait], error)
+                        for trait in traits if trait in ONLY_GO_ACCEPTS)
+        return "only Go accepts" if is_listed else "WRONG: missing from ONLY_GO_ACCEPTS"
     if not accepts:
         return "refused"
-    if not accepted_before:
-        return "WRONG: newly accepted, although Go refuses it"
-    is_listed = not is_alone or (traits[0] in ACCEPTED_BEFORE and ACCEPTED_BEFORE[traits[0]] in case["error"])
-    return "accepted before" if is_listed else "WRONG: missing from ACCEPTED_BEFORE"
+    # An exception must not admit a chain to which Go objects for a reason that OpenSSL shares.
+    reasons = [ONLY_OPENSSL_ACCEPTS[trait] for trait in traits if trait in ONLY_OPENSSL_ACCEPTS]
+    if is_alone or traits[1:] == [NEEDS_EXCEPTION]:
+        is_listed = any(reason in case["error"] for reason in reasons)
+    else:  # under any name constraint, Go refuses some names that are harmless alone
+        is_listed = openssl_accepts or reasons or re.search("cannot be matched|cannot parse", case["error"])
+    return "only Go refuses" if is_listed else "WRONG: Go refuses it"
 
 
 @pytest.mark.asan
@@ -115,5 +125,5 @@ def test_chains_are_judged_as_by_go(build, generator, seed, scale):
                 outcome, case["traits"], case["role"], case["version"] - 10, case["error"], verdict[2:]))
     support.count("%d chains: %s" % (len(cases), dict(outcomes)))
     assert not wrong, "\n".join(wrong)
-    assert {"accepted", "accepted since 0.8", "accepted before", "refused"} <= set(outcomes)
-    assert {*ACCEPTED_BEFORE, *STILL_REFUSED} <= {trait for case in cases for trait in case["traits"]}
+    assert {"accepted", "accepted by an exception", "only Go accepts", "only Go refuses", "refused"} <= set(outcomes)
+    assert {*ONLY_OPENSSL_ACCEPTS, *ONLY_GO_ACCEPTS} <= {trait for case in cases for trait in case["traits"]}

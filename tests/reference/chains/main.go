@@ -4,7 +4,7 @@
 //	chains SEED COUNT
 //
 // Every trait first appears alone, once in a client's chain and once in a server's. Every trait that Go may refuse then
-// appears in a chain that OpenSSL refuses, so that OpenSSL's verdict cannot hide a missing check. COUNT chains with
+// appears in a chain that OpenSSL refuses, so that a waived error cannot hide another one. COUNT chains with
 // several traits follow. The seed determines the properties; the keys are new in every run.
 package main
 

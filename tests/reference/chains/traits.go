@@ -141,7 +141,7 @@ func requirePolicy(s *scenario, ofLeaf string) {
 	s.leaf.set(policies, sequence(sequence(oid(privateExtension+ofLeaf))))
 }
 
-// OpenSSL refuses a chain with this trait, and Go ignores it. Quoral's verdict then comes from its copy of Go's rules.
+// OpenSSL refuses a chain with this trait, and Go ignores it. Quoral then waives that error, and must find any other.
 var goOnly = trait{"nsCertType for email", func(s *scenario) {
 	if _, isSet := s.leaf.extensions[nsCertType]; !isSet {
 		s.leaf.set(nsCertType, bits(nsEmail))

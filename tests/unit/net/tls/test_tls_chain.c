@@ -1,11 +1,12 @@
 /* tls_chain and tls_verify: each exception to OpenSSL's rules, where it ends, and the checks that are never relaxed.
- * The expected results are those of Go 1.26; tests/integration/security/test_go_chains.py compares with Go itself. */
+ * tests/integration/security/test_go_chains.py compares with Go. */
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "messages/limits.h"
 #include "net/tls/tls_session.h"
 #include "tests/support/certificates.h"
 #include "tests/support/test.h"
@@ -14,8 +15,8 @@
 #define NAMES      "subjectAltName=DNS:db.corp.test\n"
 #define UNKNOWN_CA "x509: certificate signed by unknown authority"
 #define NOT_A_CA   "x509: certificate is not authorized to sign other certificates: "
-/* OpenSSL refuses a leaf with this extension, so only Go's rules can accept it. */
-#define GO_ONLY "nsCertType=email\n"
+/* OpenSSL alone refuses a leaf with this extension. */
+#define NEEDS_EXCEPTION "nsCertType=email\n"
 
 #define LIST(...) ((const identity_t *const[]){__VA_ARGS__, NULL})
 
@@ -296,15 +297,15 @@ TEST(any_extended_usage_does_not_override_that_of_the_ca)
               "CA certificate \"ca\" lacks clientAuth in its extendedKeyUsage");
 }
 
-TEST(ns_cert_type_is_ignored_unless_it_is_critical)
+TEST(ns_cert_type_is_ignored_and_does_not_make_a_ca)
 {
     fixture_t *f = *state;
     const identity_t *server =
         issue(f, "leaf", f->root, NAMES "nsCertType=client\nextendedKeyUsage=serverAuth");
     expect_leaf(f, f->root, NAMES "nsCertType=server", NULL);
     expect_leaf(f, f->root, NAMES "nsCertType=client", NULL);
-    expect_leaf(f, f->root, NAMES "nsCertType=critical,email",
-                "unhandled critical extension: it has the extension Netscape Cert Type");
+    expect_leaf(f, issue(f, "ca", NULL, "nsCertType=emailCA"), NAMES,
+                "CA certificate \"ca\" has a keyUsage or nsCertType that rules out ");
     expect_as(f, AS_CLIENT, LIST(server), LIST(f->root), "it lacks clientAuth");
 }
 
@@ -313,6 +314,36 @@ TEST(a_leaf_may_have_the_subject_of_its_ca)
     fixture_t *f = *state;
     expect(f, LIST(issue(f, "root", f->root, NAMES)), LIST(f->root), NULL);
     expect(f, LIST(issue(f, "root", NULL, NAMES)), LIST(f->root), UNKNOWN_CA);
+}
+
+TEST(an_intermediate_may_have_the_subject_of_its_ca)
+{
+    fixture_t *f = *state;
+    const identity_t *ca = issue(f, "root", f->root, IS_CA);
+    const identity_t *foreign = issue(f, "root", NULL, IS_CA);
+    expect(f, LIST(issue(f, "root", ca, NAMES), ca), LIST(f->root), NULL);
+    expect(f, LIST(issue(f, "root", foreign, NAMES), foreign), LIST(f->root), UNKNOWN_CA);
+}
+
+TEST(a_leaf_with_the_subject_of_its_ca_gets_every_other_check)
+{
+    fixture_t *f = *state;
+    const identity_t *ca = issue(f, "ca", NULL, IS_CA "nameConstraints=excluded;DNS:corp.test");
+    const identity_t *no_ca = issue(f, "user", f->root, "");
+    const spec_t expired = {
+        .name = "root", .issuer = f->root, .extensions = NAMES, .is_expired = true};
+    expect(f, LIST(issue(f, "ca", ca, NAMES)), LIST(ca), "refused by the name constraints");
+    expect(f, LIST(issue(f, "user", no_ca, NAMES), no_ca), LIST(f->root), NOT_A_CA);
+    expect(f, LIST(make(f, expired)), LIST(f->root), "has expired");
+    expect(f, LIST(issue(f, "root", f->root, NAMES "extendedKeyUsage=codeSigning")), LIST(f->root),
+           "incompatible key usage");
+}
+
+/* Kubernetes' recipe puts the CA's serial number into the leaf, and renewing the CA changes that number. */
+TEST(key_identifiers_do_not_rule_out_an_issuer)
+{
+    fixture_t *f = *state;
+    expect_leaf(f, f->root, NAMES "authorityKeyIdentifier=DER:3003820163", NULL);
 }
 
 TEST(every_ca_with_the_name_of_the_issuer_is_tried)
@@ -330,6 +361,22 @@ TEST(every_ca_with_the_name_of_the_issuer_is_tried)
            "has expired or is not yet valid: CA certificate \"root\" is valid from ");
 }
 
+TEST(key_identifiers_find_the_issuer_among_more_cas_than_a_search_tries)
+{
+    enum { OTHERS = LIMIT_TLS_ISSUER_CANDIDATES + 1 };
+    fixture_t *f = *state;
+    const spec_t other = {
+        .name = "ca", .extensions = IS_CA "subjectKeyIdentifier=01", .key_of = f->root};
+    const identity_t *trusted[OTHERS + 2] = {0};
+    for (int i = 0; i < OTHERS; i++) {
+        trusted[i] = make(f, other);
+    }
+    trusted[OTHERS] = issue(f, "ca", NULL, IS_CA "subjectKeyIdentifier=02");
+    const identity_t *leaf =
+        issue(f, "leaf", trusted[OTHERS], NAMES "authorityKeyIdentifier=DER:3003800102");
+    expect_as(f, AS_SERVER, LIST(leaf), trusted, NULL);
+}
+
 TEST(a_path_to_an_expired_root_does_not_hide_a_valid_one)
 {
     fixture_t *f = *state;
@@ -344,6 +391,22 @@ TEST(a_path_to_an_expired_root_does_not_hide_a_valid_one)
            "CA certificate \"old\" is valid from ");
 }
 
+TEST(a_ca_above_a_failed_path_is_tried_again_for_the_next_one)
+{
+    fixture_t *f = *state;
+    const identity_t *upper = issue(f, "upper", f->root, IS_CA);
+    const identity_t *ca = issue(f, "ca", upper, IS_CA);
+    const identity_t *twin = issue(f, "ca", upper, IS_CA);
+    expect(f, LIST(issue(f, "leaf", ca, NAMES), twin, ca, upper, f->root), LIST(f->root), NULL);
+}
+
+TEST(the_fault_of_a_ca_that_only_has_the_name_of_the_issuer_is_not_reported)
+{
+    fixture_t *f = *state;
+    expect(f, LIST(issue(f, "leaf", f->root, NAMES)), LIST(issue(f, "root", NULL, NAMES)),
+           UNKNOWN_CA ": signed by a different CA with the same name");
+}
+
 TEST(name_constraints_apply_to_alternative_names_and_not_to_the_user_name)
 {
     fixture_t *f = *state;
@@ -351,8 +414,10 @@ TEST(name_constraints_apply_to_alternative_names_and_not_to_the_user_name)
         issue(f, "ca", NULL, IS_CA "nameConstraints=critical,permitted;DNS:corp.test");
     const identity_t *user = issue(f, "jane.doe", ca, "");
     expect_as(f, AS_CLIENT, LIST(user), LIST(ca), NULL);
-    expect_as(f, AS_CLIENT, LIST(issue(f, "jane.doe", ca, "subjectAltName=DNS:jane.doe")), LIST(ca),
-              "DNS name \"jane.doe\" is not permitted by any constraint");
+    expect_as(
+        f, AS_CLIENT, LIST(issue(f, "jane.doe", ca, "subjectAltName=DNS:jane.doe")), LIST(ca),
+        "it has the name \"DNS:jane.doe\", which is refused by the name constraints of \"ca\" "
+        "(permitted subtree violation)");
     f->host = "jane.doe"; /* the common name is no host name either */
     expect_as(f, AS_SERVER, LIST(user), LIST(ca), "relies on legacy Common Name field");
 }
@@ -403,7 +468,7 @@ TEST(a_sha_1_signature_matters_only_where_the_chain_depends_on_it)
 TEST(a_trusted_leaf_vouches_only_for_itself)
 {
     fixture_t *f = *state;
-    const identity_t *leaf = issue(f, "leaf", f->root, NAMES GO_ONLY);
+    const identity_t *leaf = issue(f, "leaf", f->root, NAMES NEEDS_EXCEPTION);
     expect(f, LIST(leaf), LIST(leaf), NULL);
     expect(f, LIST(issue(f, "leaf", f->root, NAMES)), LIST(leaf), UNKNOWN_CA);
     expect(f, LIST(issue(f, "other", leaf, NAMES)), LIST(leaf), NOT_A_CA);
@@ -439,28 +504,26 @@ static const identity_t *ending_at(fixture_t *f, const char *text)
 TEST(an_unusual_end_of_validity_does_not_escape_the_check)
 {
     fixture_t *f = *state;
-    expect(f, LIST(ending_at(f, "20990101000000-0130")), LIST(f->root), NULL);
-    /* OpenSSL cannot apply an offset to a time before 1900. */
-    expect(f, LIST(ending_at(f, "18000101000000+0100")), LIST(f->root), "has expired");
-    expect(f, LIST(ending_at(f, "20990101000000+0000")), LIST(f->root), "malformed validity");
+    expect(f, LIST(ending_at(f, "18000101000000+0100")), LIST(f->root), "malformed");
+    expect(f, LIST(ending_at(f, "20990101000000-0130")), LIST(f->root), "malformed");
     /* Newer versions of OpenSSL do not even parse this certificate. */
     expect(f, LIST(ending_at(f, "209901010000Z")), LIST(f->root), "malformed");
 }
 
-TEST(extensions_must_be_valid_der)
+TEST(an_unreadable_extension_is_refused_anywhere_in_a_chain)
 {
-    static const char *const cases[] = {
-        IS_CA "keyUsage=DER:03020702",              /* cRLSign in the padding bits */
-        "basicConstraints=DER:3003010101",          /* TRUE is 0xff */
-        "basicConstraints=DER:3081030101FF",        /* a length that is not minimal */
-        "basicConstraints=DER:30800101FF0000",      /* an indefinite length */
-        IS_CA "subjectKeyIdentifier=DER:2403040101" /* a string in parts */
-    };
     fixture_t *f = *state;
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        expect_leaf(f, issue(f, "ca", NULL, cases[i]), NAMES GO_ONLY,
-                    "malformed certificate: CA certificate \"ca\" has an invalid ");
-    }
+    const identity_t *ca = issue(f, "ca", f->root, IS_CA);
+    const identity_t *bad = issue(f, "bad", f->root, IS_CA "nameConstraints=DER:0500");
+    const identity_t *leaf = issue(f, "leaf", ca, NAMES "extendedKeyUsage=DER:0500");
+    expect_as(f, AS_CLIENT, LIST(leaf, ca), LIST(f->root),
+              "malformed certificate: it has an invalid extendedKeyUsage extension");
+    expect(
+        f, LIST(issue(f, "leaf", bad, NAMES), bad), LIST(f->root),
+        "malformed certificate: CA certificate \"bad\" has an invalid nameConstraints extension");
+    expect_leaf(f, bad, NAMES, "CA certificate \"bad\" has an invalid nameConstraints extension");
+    expect_leaf(f, f->root, NAMES "1.2.3=critical,DER:0500",
+                "unhandled critical extension: it has the extension 1.2.3");
 }
 
 TEST(path_length_is_checked)
@@ -469,7 +532,7 @@ TEST(path_length_is_checked)
     const identity_t *top = issue(f, "top", NULL, "basicConstraints=CA:TRUE,pathlen:1");
     const identity_t *first = issue(f, "first", top, IS_CA);
     const identity_t *second = issue(f, "second", first, IS_CA);
-    expect(f, LIST(issue(f, "leaf", first, NAMES GO_ONLY), second, first), LIST(top), NULL);
+    expect(f, LIST(issue(f, "leaf", first, NAMES NEEDS_EXCEPTION), second, first), LIST(top), NULL);
     expect(f, LIST(issue(f, "leaf", second, NAMES), first, second), LIST(top),
            "path length constraint: CA certificate \"top\" allows 1");
 }
@@ -480,27 +543,23 @@ TEST(name_constraints_are_checked_for_every_type_of_name)
         const char *constraint, *name, *reason;
     } cases[] = {
         {"permitted;DNS:corp.test", "DNS:*.a.corp.test", NULL},
-        {"permitted;DNS:corp.test", "DNS:notcorp.test",
-         "DNS name \"notcorp.test\" is not permitted"},
-        {"excluded;DNS:bad.test", "DNS:a.BAD.test", "DNS name \"a.BAD.test\" is excluded"},
-        {"excluded;DNS:a.bad.test", "DNS:*.bad.test", "DNS name \"*.bad.test\" is excluded"},
-        {"excluded;DNS:bad.test", "DNS:bad.test.", "\"bad.test.\" cannot be matched"},
+        {"permitted;DNS:corp.test", "DNS:corp.test,DNS:notcorp.test",
+         "\"DNS:notcorp.test\", which"},
+        {"excluded;DNS:bad.test", "DNS:a.BAD.test", "of \"top\" (excluded subtree violation)"},
         {"permitted;IP:10.0.0.0/255.128.0.0", "IP:10.127.0.1", NULL},
-        {"permitted;IP:10.0.0.0/255.128.0.0", "IP:10.128.0.1", "\"10.128.0.1\" is not permitted"},
-        {"permitted;IP:10.0.0.0/255.128.0.0", "IP:::1", "IP address \"::1\" is not permitted"},
-        {"excluded;IP:10.0.0.0/255.0.0.0", "IP:::ffff:10.0.0.1", "is excluded"},
-        {"excluded;IP:::ffff:0:0/ffff:ffff:ffff:ffff:ffff:ffff::", "IP:::ffff:10.0.0.1",
-         "is excluded"},
-        {"permitted;IP:::ffff:0:0/ffff:ffff:ffff:ffff:ffff:ffff::", "IP:::ffff:10.0.0.1", NULL},
-        {"permitted;email:corp.test", "email:jane@a.corp.test", NULL},
-        {"permitted;email:jane@corp.test", "email:john@corp.test", "is not permitted"},
-        {"permitted;URI:corp.test", "URI:spiffe://a.corp.test/db", NULL},
-        {"permitted;URI:corp.test", "URI:spiffe://corp.test@x.test/db", "is not permitted"},
+        {"permitted;IP:10.0.0.0/255.128.0.0", "IP:10.128.0.1", "\"IP Address:10.128.0.1\", which"},
+        {"permitted;IP:10.0.0.0/255.128.0.0", "IP:::1", "permitted subtree violation"},
+        {"permitted;email:.corp.test", "email:jane@a.corp.test", NULL},
+        {"permitted;email:corp.test", "email:jane@a.corp.test",
+         "\"email:jane@a.corp.test\", which"},
+        {"permitted;URI:.corp.test", "URI:spiffe://a.corp.test/db", NULL},
+        {"permitted;URI:corp.test", "URI:spiffe://a.corp.test/db",
+         "\"URI:spiffe://a.corp.test/db\""},
     };
     fixture_t *f = *state;
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         char *of_top = xasprintf(IS_CA "nameConstraints=%s", cases[i].constraint);
-        char *of_leaf = xasprintf(GO_ONLY "subjectAltName=%s", cases[i].name);
+        char *of_leaf = xasprintf(NEEDS_EXCEPTION "subjectAltName=%s", cases[i].name);
         const identity_t *top = issue(f, "top", NULL, of_top);
         const identity_t *ca = issue(f, "ca", top, IS_CA);
         expect_as(f, AS_CLIENT, LIST(issue(f, "leaf", ca, of_leaf), ca), LIST(top),
@@ -516,74 +575,32 @@ TEST(a_constraint_on_the_subject_is_enforced_although_go_ignores_it)
     /* Permits the directoryName CN=a. */
     const identity_t *ca = issue(
         f, "ca", NULL, IS_CA "nameConstraints=DER:3014A0123010A40E300C310A300806035504030C0161");
-    expect(f, LIST(issue(f, "a", ca, NAMES GO_ONLY)), LIST(ca), NULL);
+    expect(f, LIST(issue(f, "a", ca, NAMES NEEDS_EXCEPTION)), LIST(ca), NULL);
     expect(f, LIST(issue(f, "b", ca, NAMES)), LIST(ca),
-           "the subject violates a directoryName constraint");
-}
-
-TEST(a_required_policy_is_checked)
-{
-    fixture_t *f = *state;
-    const identity_t *ca =
-        issue(f, "ca", f->root,
-              IS_CA "certificatePolicies=1.2.3\npolicyConstraints=requireExplicitPolicy:0");
-    expect(f, LIST(issue(f, "leaf", ca, NAMES GO_ONLY "certificatePolicies=1.2.3"), ca),
-           LIST(f->root), NULL);
-    expect(f, LIST(issue(f, "leaf", ca, NAMES GO_ONLY "certificatePolicies=1.2.4"), ca),
-           LIST(f->root), "x509: invalid policies");
-}
-
-TEST(a_leaf_with_the_subject_of_its_ca_needs_a_required_policy_too)
-{
-    fixture_t *f = *state;
-    const identity_t *ca =
-        issue(f, "ca", f->root,
-              IS_CA "certificatePolicies=1.2.3\npolicyConstraints=requireExplicitPolicy:1");
-    expect(f, LIST(issue(f, "ca", ca, NAMES GO_ONLY "certificatePolicies=1.2.3"), ca),
-           LIST(f->root), NULL);
-    expect(f, LIST(issue(f, "ca", ca, NAMES GO_ONLY), ca), LIST(f->root), "x509: invalid policies");
+           "it has a subject, which is refused by the name constraints of \"ca\"");
 }
 
 TEST(revocation_and_allowed_common_names_apply_to_the_exceptions)
 {
     fixture_t *f = *state;
-    const identity_t *leaf = issue(f, "leaf", f->root, NAMES GO_ONLY);
+    const identity_t *leaf = issue(f, "leaf", f->root, NAMES NEEDS_EXCEPTION);
     char *list = identity_revoke(f->root, leaf);
     f->verifier = (tls_cfg_t){.revoked = file(list)};
     expect(f, LIST(leaf), LIST(f->root), "transport: certificate serial 02 revoked");
-    expect_leaf(f, f->root, NAMES GO_ONLY, NULL);
+    expect_leaf(f, f->root, NAMES NEEDS_EXCEPTION, NULL);
     f->verifier = (tls_cfg_t){.allowed_cns = "other"};
     expect(f, LIST(leaf), LIST(f->root), "client certificate authentication failed");
     free(list);
 }
 
-TEST(what_only_openssl_accepts_stays_accepted_but_gets_no_exceptions)
+TEST(what_only_openssl_accepts_is_accepted)
 {
     fixture_t *f = *state;
-    spec_t negative = {.name = "leaf",
-                       .issuer = f->root,
-                       .extensions = "subjectAltName=DNS:db.corp.test,DNS:*.etcd",
-                       .serial = -1};
-    const identity_t *leaf = make(f, negative);
-    expect(f, LIST(leaf), LIST(f->root), NULL);
-    f->host = "other.test";
-    expect_as(f, AS_SERVER, LIST(leaf), LIST(f->root),
-              "is valid for db.corp.test, *.etcd, not other.test");
-    f->host = "db.corp.test";
-    negative.extensions = NAMES GO_ONLY;
-    expect(f, LIST(make(f, negative)), LIST(f->root),
-           "malformed certificate: it has a negative serial number");
-    f->verifier.allowed_names = "m1.etcd";
-    expect(f, LIST(leaf), LIST(f->root), "client certificate authentication failed");
-}
-
-TEST(a_name_that_only_openssl_allows_does_not_get_the_key_usage_exception)
-{
-    fixture_t *f = *state;
+    const identity_t *negative =
+        make(f, (spec_t){.name = "leaf", .issuer = f->root, .extensions = NAMES, .serial = -1});
+    expect(f, LIST(negative), LIST(f->root), NULL);
     f->verifier.allowed_names = ".corp.test";
     expect_leaf(f, f->root, NAMES, NULL);
-    expect_leaf(f, f->root, NAMES "keyUsage=nonRepudiation",
-                "client certificate authentication failed");
 }
 
 TEST(a_weak_key_is_refused_by_name)
@@ -615,12 +632,8 @@ TEST(the_search_ends_although_many_cas_sign_each_other)
     fixture_t *f = *state;
     const identity_t *a = issue(f, "a", NULL, IS_CA);
     const identity_t *chain[CAS + 2] = {issue(f, "leaf", a, NAMES)};
-    for (int i = 1; i <= CAS;
-         i++) { /* different alternative names make them different certificates to Go */
-        char *extensions = xasprintf(IS_CA "subjectAltName=DNS:n%d", i);
-        chain[i] =
-            make(f, (spec_t){.name = "a", .issuer = a, .extensions = extensions, .key_of = a});
-        free(extensions);
+    for (int i = 1; i <= CAS; i++) {
+        chain[i] = make(f, (spec_t){.name = "a", .issuer = a, .extensions = IS_CA, .key_of = a});
     }
     expect_as(f, AS_CLIENT, chain, LIST(f->root), "signature check attempts limit reached");
 }
@@ -648,12 +661,13 @@ TEST(control_characters_in_names_are_escaped_in_errors)
 
 /* ---- with a cluster secret ---- */
 
-TEST(no_exception_applies_if_openssl_is_required)
+TEST(no_exception_applies_to_a_strict_verifier)
 {
     fixture_t *f = *state;
-    expect_leaf(f, f->root, GO_ONLY NAMES, NULL);
-    f->verifier.requires_openssl = true;
-    expect_leaf(f, f->root, GO_ONLY NAMES, "certificate purpose");
+    expect_leaf(f, f->root, NEEDS_EXCEPTION NAMES, NULL);
+    f->verifier.is_strict = true;
+    expect_leaf(f, f->root, NEEDS_EXCEPTION NAMES, "has a keyUsage or nsCertType that rules out ");
+    expect(f, LIST(issue(f, "root", f->root, NAMES)), LIST(f->root), UNKNOWN_CA);
     expect_leaf(f, f->root, NAMES, NULL);
     expect(f, LIST(issue(f, "leaf", NULL, NAMES)), LIST(f->root), UNKNOWN_CA);
     f->verifier.allowed_names = "other.corp.test";
@@ -664,7 +678,7 @@ TEST(an_expired_leaf_must_pass_all_other_checks_of_openssl)
 {
     fixture_t *f = *state;
     spec_t leaf = {.name = "leaf", .issuer = f->root, .extensions = NAMES, .is_expired = true};
-    f->verifier.requires_openssl = true;
+    f->verifier.is_strict = true;
     expect(f, LIST(make(f, leaf)), LIST(f->root), "has expired");
     f->verifier.accepts_expired = true;
     expect(f, LIST(make(f, leaf)), LIST(f->root), NULL);
@@ -672,4 +686,60 @@ TEST(an_expired_leaf_must_pass_all_other_checks_of_openssl)
     expect(f, LIST(make(f, leaf)), LIST(f->root), UNKNOWN_CA);
     leaf.issuer = make(f, (spec_t){.name = "old", .extensions = IS_CA, .is_expired = true});
     expect(f, LIST(make(f, leaf)), LIST(leaf.issuer), "has expired");
+}
+
+/* ---- our own chain ---- */
+
+/* `trusted` is NULL for a server that verifies no clients. */
+static void expect_own(const identity_t *const *chain, const identity_t *trusted,
+                       const char *reason)
+{
+    char *error = NULL;
+    char *chain_pem = join(chain);
+    const tls_cfg_t cfg = {.is_server = true,
+                           .certificate = file(chain_pem),
+                           .key = file(chain[0]->key),
+                           .verifies = trusted != NULL,
+                           .ca = trusted ? file(trusted->certificate) : (tls_file_t){.path = NULL}};
+    tls_context_t *context = tls_context_new(&cfg, &error);
+    assert_non_null(context);
+    error = tls_context_check_own_chain(context);
+    if (reason ? !error || !strstr(error, reason) : error != NULL) {
+        fail_msg("expected <%s>, got <%s>", reason ? reason : "none", error ? error : "none");
+    }
+    free(error);
+    free(chain_pem);
+    tls_context_unref(&context);
+}
+
+TEST(our_own_chain_is_faulted_for_what_etcd_may_accept)
+{
+    fixture_t *f = *state;
+    const identity_t *ca = issue(f, "ca", f->root, IS_CA "nameConstraints=permitted;URI:corp.test");
+    spec_t leaf = {
+        .name = "leaf", .issuer = ca, .extensions = "subjectAltName=URI:x://a.corp.test"};
+    expect_own(LIST(make(f, leaf), ca), f->root, "\"URI:x://a.corp.test\", which is refused");
+    leaf.is_expired = true;
+    expect_own(LIST(make(f, leaf)), ca, "\"URI:x://a.corp.test\", which is refused");
+    const identity_t *empty = issue(f, "ca", NULL, IS_CA "keyUsage=DER:030100");
+    expect_own(LIST(issue(f, "leaf", empty, NAMES)), empty, "such as an empty keyUsage");
+    expect_own(LIST(issue(f, "leaf", f->root, "nsCertType=DER:0500")), NULL, "invalid nsCertType");
+}
+
+TEST(our_own_chain_may_have_another_ca_other_dates_or_one_role)
+{
+    fixture_t *f = *state;
+    const identity_t *ca = issue(f, "ca", f->root, IS_CA);
+    const identity_t *leaf = issue(f, "leaf", ca, NAMES);
+    const identity_t *self_signed = issue(f, "leaf", NULL, NAMES);
+    expect_own(LIST(leaf, ca), f->root, NULL);
+    expect_own(LIST(leaf), f->root, NULL);
+    expect_own(LIST(leaf, ca), NULL, NULL);
+    expect_own(LIST(leaf, ca, f->root), issue(f, "other", NULL, IS_CA), NULL);
+    expect_own(LIST(leaf), issue(f, "ca", NULL, IS_CA "nameConstraints=excluded;DNS:test"), NULL);
+    expect_own(LIST(self_signed), NULL, NULL);
+    expect_own(LIST(self_signed), self_signed, NULL);
+    expect_own(LIST(self_signed), f->root, NULL);
+    expect_own(LIST(issue(f, "leaf", ca, "extendedKeyUsage=serverAuth")), ca, NULL);
+    expect_own(LIST(make(f, (spec_t){.name = "leaf", .issuer = ca, .is_expired = true})), ca, NULL);
 }

@@ -1,4 +1,4 @@
-/* tls_names: the tables hold the answers of Go 1.26; the random tests compare with models that work on labels. */
+/* tls_names: the table holds the answers of Go 1.26; the random test compares with a model that works on labels. */
 #include "base/buf.h"
 #include "base/prng.h"
 #include "net/tls/tls_names.h"
@@ -38,69 +38,6 @@ TEST(host_names_match_as_in_go)
     assert_false(tls_name_matches_host(slice("a.test\0.b", 9), slice_str("a.test")));
 }
 
-TEST(the_domain_of_a_uri_is_found)
-{
-    static const struct {
-        const char *uri, *domain; /* NULL: malformed */
-    } cases[] = {
-        {"spiffe://a.test/x", "a.test"},
-        {"https://u:p@x@a.test:1/%20?%#y", "a.test"},
-        {"https://a.test?@b.test", "a.test"},
-        {"https://a.test#@b.test", "a.test"},
-        {"//a.test", "a.test"},
-        {"urn:uuid:%", ""},
-        {"a/b:c", ""},
-        {"file:///x", ""},
-        {"", ""},
-        {"https://10.0.0.1", ""},
-        {"https://[::1]:1/", ""},
-        {"https://[a]/", NULL},
-        {"https://[::1", NULL},
-        {":a", NULL},
-        {"1a:b", NULL},
-        {"https://a..test", NULL},
-        {"https://a.test.", NULL},
-        {"https://a.test:x", NULL},
-        {"https://a b", NULL},
-        {"https://a\\@b", NULL},
-        {"https://a/%2", NULL},
-        {"https://a/#%", NULL},
-        {"https://a/\n", NULL},
-    };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        slice_t domain = {0};
-        bool is_valid = tls_name_uri_domain(slice_str(cases[i].uri), &domain);
-        if (is_valid != (cases[i].domain != NULL) ||
-            (is_valid && !slice_equal(domain, slice_str(cases[i].domain)))) {
-            fail_msg("%s", cases[i].uri);
-        }
-    }
-}
-
-TEST(email_constraints_name_an_address_or_a_domain)
-{
-    static const struct {
-        const char *address, *constraint;
-        bool is_within;
-    } cases[] = {
-        {"jane@a.test", "jane@A.test", true},
-        {"Jane@a.test", "jane@a.test", false},
-        {"jane@b.a.test", "jane@a.test", false},
-        {"jane@b.a.test", "a.test", true},
-        {"jane@a.test", ".a.test", false},
-        {"a.test", "a.test", false},
-        {"@a.test", "", false},
-        {"j..d@a.test", "", false},
-        {"j.d@a.test", "", true},
-    };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        if (tls_name_mailbox_is_within(slice_str(cases[i].address),
-                                       slice_str(cases[i].constraint)) != cases[i].is_within) {
-            fail_msg("%s in %s", cases[i].address, cases[i].constraint);
-        }
-    }
-}
-
 enum { LABELS_MAX = 3 };
 
 /* Labels by number, the top-level one first. */
@@ -135,18 +72,9 @@ TEST(random_names_are_compared_label_by_label)
         buf_t text = {0};
         buf_printf(&text, "*%.*s", (int)dotted.len, (const char *)dotted.data);
         bool is_child = is_within && name.count == base.count + 1;
-        assert_int_equal(tls_name_is_within(host, slice_skip(dotted, 1)), is_within);
-        assert_int_equal(tls_name_is_within(host, dotted), is_within && name.count > base.count);
         assert_int_equal(tls_name_matches_host(slice_skip(dotted, 1), host),
                          is_within && name.count == base.count);
         assert_int_equal(tls_name_matches_host(buf_slice(&text), host), is_child);
-        assert_int_equal(tls_name_expands_to(buf_slice(&text), host), is_child);
-
-        slice_t found = {0};
-        buf_clear(&text);
-        buf_printf(&text, "x://u%.*s@%.*s:1/@z", (int)dotted.len, (const char *)dotted.data,
-                   (int)host.len, (const char *)host.data);
-        assert_true(tls_name_uri_domain(buf_slice(&text), &found) && slice_equal(found, host));
         buf_deinit(&text);
         buf_deinit(&name.text);
         buf_deinit(&base.text);
