@@ -209,16 +209,6 @@ const wiring_edge_t *wiring_find(actor_id_t from, actor_id_t to)
     return NULL;
 }
 
-bool wiring_carries(const wiring_edge_t *edge, msg_kind_t kind)
-{
-    for (size_t i = 0; i < WIRING_KINDS_MAX && edge->kinds[i] != MSG_CREDIT; i++) {
-        if (edge->kinds[i] == kind) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Events and lease changes exist only in their messages. The other large messages share their bytes with the log or a
  * request, which have their own bounds, and a lack of credit there would hold up heartbeats and reads. */
 static uint64_t bytes_within(const wiring_edge_t *edge, size_t budget_bytes)

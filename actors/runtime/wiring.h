@@ -36,7 +36,6 @@ unsigned wiring_stage(actor_id_t actor);
 /* The edge, or NULL. Every gRPC gateway has its own instance of each edge of ACTOR_GRPC_GATEWAY. The edge between
  * gRPC gateways connects the first one with each of the others, in both directions. */
 const wiring_edge_t *wiring_find(actor_id_t from, actor_id_t to);
-bool wiring_carries(const wiring_edge_t *edge, msg_kind_t kind);
 /* Do credits of this edge have to go back now? Not while they are less than a quarter of it: each would
  * wake the sender for nothing. One that waits for room has the other three quarters on the way, so the
  * quarter gets full and it is woken. The quarter is that of the smallest budget. */

@@ -92,7 +92,6 @@ typedef struct {
     size_t bytes;    /* for a follower: how much to read after the first entry */
 } msg_read_log_t;
 typedef enum { ROLE_FOLLOWER, ROLE_PRE_CANDIDATE, ROLE_CANDIDATE, ROLE_LEADER } role_t;
-const char *role_name(role_t role);
 typedef struct {
     uint64_t term;
     role_t role;
@@ -594,5 +593,3 @@ void msg_add_unsent(msg_t **unsent_p, uint64_t forward_id);
 const char *msg_kind_name(msg_kind_t kind);
 /* Bytes the message keeps alive, about: what edges are charged. */
 uint32_t msg_cost(const msg_t *self);
-/* One line for traces: kind and the fields that matter, no values. Returns snprintf's length. */
-int msg_print(const msg_t *self, char *text, size_t size);

@@ -283,5 +283,3 @@ const char *peer_kind_name(peer_kind_t kind);
 uint64_t peer_msg_level(const peer_msg_t *self);
 /* Bytes it keeps alive, about. */
 size_t peer_msg_cost(const peer_msg_t *self);
-/* One line for traces. Returns snprintf's length. */
-int peer_msg_print(const peer_msg_t *self, char *text, size_t size);

@@ -15,7 +15,6 @@ int jwt_key_new(jwt_key_t **self_p, const char *method, slice_t secret_key, slic
 jwt_key_t *jwt_key_ref(jwt_key_t *self);
 /* Releases a reference, and frees the key with the last one. Accepts NULL; nulls the pointer. */
 void jwt_key_unref(jwt_key_t **self_p);
-bool jwt_key_signs(const jwt_key_t *self);
 
 typedef struct {
     slice_t user;

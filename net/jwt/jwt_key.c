@@ -132,8 +132,3 @@ void jwt_key_unref(jwt_key_t **self_p)
         free(self);
     }
 }
-
-bool jwt_key_signs(const jwt_key_t *self)
-{
-    return self->signs;
-}

@@ -232,13 +232,6 @@ slice_t zmtp_read_identity(slice_t content)
 
 enum { TTL_BYTES = 2 };
 
-void zmtp_write_ping(buf_t *out, uint16_t ttl_ds)
-{
-    uint8_t ttl[TTL_BYTES];
-    write_be(ttl, ttl_ds, sizeof ttl);
-    zmtp_write_command(out, "PING", slice(ttl, sizeof ttl));
-}
-
 bool zmtp_write_pong(buf_t *out, slice_t ping)
 {
     if (ping.len < TTL_BYTES || ping.len > TTL_BYTES + ZMTP_PING_CONTEXT_MAX) {

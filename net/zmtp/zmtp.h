@@ -59,7 +59,5 @@ int zmtp_read_ready(slice_t content, slice_t *socket_type) __attribute__((warn_u
 slice_t zmtp_read_identity(slice_t content);
 
 enum { ZMTP_PING_CONTEXT_MAX = 16 };
-/* `ttl_ds`: tenths of seconds after which the other side may take silence for the end. */
-void zmtp_write_ping(buf_t *out, uint16_t ttl_ds);
 /* The answer to a PING's content. False = that was none. */
 bool zmtp_write_pong(buf_t *out, slice_t ping);

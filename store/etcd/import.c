@@ -372,11 +372,6 @@ static char *end(etcd_import_t *self)
     return rc ? store_error(self, rc) : NULL;
 }
 
-char *import_database(const bolt_t *file, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
-{
-    return import_chain(&(backup_chain_t){.bolt = *file}, cfg, kv, out);
-}
-
 char *import_chain(const backup_chain_t *chain, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
 {
     etcd_import_t self = {.chain = chain, .cfg = cfg, .kv = kv, .out = out};

@@ -27,12 +27,10 @@ typedef struct {
     size_t alarms_left_out; /* NOSPACE alarms, which are not imported */
 } imported_t;
 
-/* Returns NULL, or an error message that the caller frees. After an error, the store must be discarded. */
-char *import_database(const bolt_t *file, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
-    __attribute__((warn_unused_result));
 /* Reads only whether authentication is enabled, and its revision. */
 char *import_auth_state(const backup_chain_t *chain, auth_state_t *out)
     __attribute__((warn_unused_result));
-/* Like import_database, with the increments that follow it. */
+/* Imports a snapshot and the increments that follow it. Returns NULL, or an error message that the caller frees. After
+ * an error, the store must be discarded. */
 char *import_chain(const backup_chain_t *chain, const import_cfg_t *cfg, kv_t *kv, imported_t *out)
     __attribute__((warn_unused_result));

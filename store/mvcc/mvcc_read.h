@@ -33,12 +33,6 @@ void mvcc_expect(const kv_reader_t *reader, const slice_t *keys, size_t count);
 int mvcc_get_revisions(const kv_reader_t *reader, slice_t key, kv_value_t *value,
                        mvcc_record_t *record) __attribute__((warn_unused_result));
 
-/* All live keys of an interval, now, in key order. A result other than 0 stops and is returned. The key and
- * the record are valid only during the call. */
-typedef int (*mvcc_record_fn)(void *context, slice_t key, const mvcc_record_t *record);
-int mvcc_each(const kv_reader_t *reader, const mvcc_interval_t *interval, mvcc_record_fn fn,
-              void *context) __attribute__((warn_unused_result));
-
 /* ---- ranges ---- */
 typedef struct mvcc_cursor mvcc_cursor_t;
 
@@ -170,6 +164,3 @@ void mvcc_hasher_destroy(mvcc_hasher_t **self_p); /* before the reader */
 int mvcc_hasher_step(mvcc_hasher_t *self, size_t rows) __attribute__((warn_unused_result));
 uint32_t mvcc_hasher_result(const mvcc_hasher_t *self);
 int64_t mvcc_hasher_revision(const mvcc_hasher_t *self); /* the one that is hashed */
-/* All at once. */
-int mvcc_hash(const kv_reader_t *reader, const mvcc_head_t *head, int64_t revision, uint32_t *hash)
-    __attribute__((warn_unused_result));

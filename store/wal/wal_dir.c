@@ -415,9 +415,3 @@ int wal_repair(io_t *io, const char *dir, wal_recovered_t *recovered, char **err
     rc = rc ? rc : tidy_dir(io, dir, error);
     return rc ? rc : wal_end_record(io, dir, &recovered->recorded_end, end_of(recovered), error);
 }
-
-int wal_open(io_t *io, const char *dir, wal_recovered_t *recovered, char **error)
-{
-    int rc = wal_read(io, dir, &(wal_read_cfg_t){0}, recovered, error);
-    return rc ? rc : wal_repair(io, dir, recovered, error);
-}

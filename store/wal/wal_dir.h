@@ -52,8 +52,5 @@ int wal_read(io_t *io, const char *dir, const wal_read_cfg_t *cfg, wal_recovered
  * before anything else is written on the strength of the log. 0, or < 0 with *error. */
 int wal_repair(io_t *io, const char *dir, wal_recovered_t *recovered, char **error);
 
-/* wal_read with all entries in memory, then wal_repair. */
-int wal_open(io_t *io, const char *dir, wal_recovered_t *recovered, char **error);
-
 /* Sets *error to the message for a damaged segment and returns WAL_CORRUPT. */
 int wal_segment_corrupt(const char *path, wal_fault_t fault, char **error);

@@ -23,6 +23,7 @@
 #include "messages/version.h"
 #include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/mvcc_events.h"
+#include "tests/support/mvcc_whole.h"
 
 enum { VALUES_BYTES = 1 << 20, KEY_BYTES = 18 };
 #define NUMBERS (1ull << 56) /* of keys */

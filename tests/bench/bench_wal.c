@@ -13,6 +13,7 @@
 #include "actors/wal_writer/wal_writer.h"
 #include "base/xalloc.h"
 #include "store/wal/wal_dir.h"
+#include "tests/support/wal_open.h"
 
 typedef struct {
     const char *dir;

@@ -16,6 +16,7 @@
 #include "store/mvcc/meta/live_move.h"
 #include "store/mvcc/read/mvcc_response.h"
 #include "store/mvcc/write/mvcc_write.h"
+#include "tests/support/mvcc_whole.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -139,7 +139,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     (void)rc;
     kv_t *kv = kv_memory_new();
     imported_t imported;
-    char *error = import_database(&bolt, &(import_cfg_t){0}, kv, &imported);
+    char *error = import_chain(&(backup_chain_t){.bolt = bolt}, &(import_cfg_t){0}, kv, &imported);
     if (!error) {
         read_all(kv_latest(kv));
         compare_latest(kv_latest(kv), &bolt);

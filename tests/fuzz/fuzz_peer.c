@@ -9,6 +9,7 @@
 #include "base/wire.h"
 #include "messages/limits.h"
 #include "peer.pb-c.h"
+#include "tests/support/msg_print.h"
 #include "tests/support/peer_sample.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);

@@ -4,6 +4,7 @@
 
 #include "net/zmtp/zmtp.h"
 #include "net/zmtp/zmtp_req.h"
+#include "tests/support/zmtp_ping.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

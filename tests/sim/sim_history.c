@@ -24,6 +24,7 @@
 #include "messages/field_numbers.h"
 #include "messages/raft_log/operations.h"
 #include "tests/sim/sim.h"
+#include "tests/support/generations_memory.h"
 
 enum { ENTRIES_MAX = 4096, POLL_US = 20000, PATIENCE_US = 60000000, FREEZE_US = 30000000 };
 

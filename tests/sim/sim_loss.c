@@ -19,6 +19,7 @@
 #include "store/wal/wal_dir.h"
 #include "store/wal/wal_spare.h"
 #include "tests/sim/sim.h"
+#include "tests/support/generations_memory.h"
 
 enum { EXIT_WITHIN_US = 10000000, APPENDS_AT_ONCE = 10, APPENDS_PER_HEARTBEAT = 3 };
 

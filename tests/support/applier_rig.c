@@ -10,6 +10,7 @@
 #include "base/buf.h"
 #include "base/xalloc.h"
 #include "messages/raft_log/operations.h"
+#include "tests/support/generations_memory.h"
 
 void rig_start(applier_rig_t *rig, uint64_t start_commit, uint64_t flush_entries,
                const bytes_t *members)

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "actors/runtime/wiring.h"
+#include "tests/support/msg_print.h"
 
 core_test_t core_test_new(actor_id_t actor, const core_ops_t *ops, void *core)
 {

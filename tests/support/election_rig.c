@@ -8,6 +8,7 @@
 
 #include "base/xalloc.h"
 #include "membership.pb-c.h"
+#include "tests/support/msg_print.h"
 
 metrics_t et_metrics;
 

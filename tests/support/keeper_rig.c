@@ -10,6 +10,9 @@
 #include <stdlib.h>
 
 #include "base/xalloc.h"
+#include "tests/support/generations_memory.h"
+#include "tests/support/msg_print.h"
+#include "tests/support/mvcc_whole.h"
 
 /* ---- members ---- */
 

@@ -10,6 +10,7 @@
 
 #include "base/xalloc.h"
 #include "membership.pb-c.h"
+#include "tests/support/msg_print.h"
 
 enum { MEMBERS_MAX = 16 };
 

@@ -15,7 +15,11 @@
 #include "messages/version.h"
 #include "server/wiring/cores.h"
 #include "store/wal/wal_dir.h"
+#include "tests/support/generations_memory.h"
 #include "tests/support/member_options.h"
+#include "tests/support/msg_print.h"
+#include "tests/support/wal_open.h"
+#include "tests/support/wiring_carries.h"
 
 #define WAL_DIR    "/data/wal"
 #define MEMBER_ID  0x8e9e05c52164694du

@@ -8,6 +8,7 @@
 #include "base/little_endian.h"
 #include "base/xalloc.h"
 #include "store/wal/wal_reader.h"
+#include "tests/support/wal_open.h"
 
 static const wal_identity_t IDENTITY = {.cluster_id = 0xc1c2, .member_id = 0xa1a2};
 

@@ -76,12 +76,6 @@ static size_t lower_bound(const directory_t *self, const char *name,
     return from;
 }
 
-const directory_service_t *directory_find(const directory_t *self, const char *name)
-{
-    size_t i = lower_bound(self, name, compare);
-    return i < self->n && strcmp(self->services[i]->name, name) == 0 ? self->services[i] : NULL;
-}
-
 /* The last match has the most lower case, because capital letters come first in ASCII. */
 const directory_service_t *directory_find_any_case(const directory_t *self, const char *name)
 {

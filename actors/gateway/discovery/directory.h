@@ -52,8 +52,6 @@ instance_set_t *directory_edit_folder(directory_t *self, const service_folder_t 
 /* Services are sorted by name, ignoring case. */
 size_t directory_size(const directory_t *self);
 const directory_service_t *directory_at(const directory_t *self, size_t i);
-/* Returns NULL if no service has exactly this name. */
-const directory_service_t *directory_find(const directory_t *self, const char *name);
 /* Finds a service ignoring case, as DNS requires. Among names that differ only in case, lower case wins. */
 const directory_service_t *directory_find_any_case(const directory_t *self, const char *name);
 /* Returns the index of the first service whose name does not sort before `name`. */

@@ -79,10 +79,3 @@ void client_pool_check_discovery(quoral_pool_t *self)
         self->fails_while_denied && client_discovery_is_denied(self->discovery);
     workers->was_denied |= workers->is_discovery_denied;
 }
-
-void client_pool_fail_while_denied(quoral_pool_t *self)
-{
-    if (self) {
-        self->fails_while_denied = true;
-    }
-}

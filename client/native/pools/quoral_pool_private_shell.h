@@ -12,7 +12,7 @@ struct quoral_pool {
     client_filter_t filter;
     uint32_t timeout_ms;
     bool announces;
-    atomic_bool fails_while_denied;
+    bool fails_while_denied;
     quoral_discovery_t *discovery;
     atomic_bool is_changed;   /* the discovery has instances that the core has not seen */
     _Atomic int64_t reported; /* the last revision passed to on_revision */

@@ -11,9 +11,6 @@
  * must outlive the pool. With NULL, the pool is an ordinary one. */
 quoral_pool_t *client_pool_for_instance(quoral_client_t *client, const char *name,
                                         const char *instance, const quoral_pool_options_t *given);
-/* Makes requests fail with QUORAL_PERMISSION_DENIED, instead of waiting, while the cluster denies a discovery that has
- * never loaded. The discovery keeps retrying. `self` may be NULL. */
-void client_pool_fail_while_denied(quoral_pool_t *self);
 /* Creates a pool for `service run`, whose program cannot set options. It follows each worker's window, and fails while
  * it is denied. The caller must limit the total bytes of its requests. */
 quoral_pool_t *client_pool_for_bridge(quoral_client_t *client, const char *name);

@@ -291,16 +291,3 @@ int64_t mvcc_hasher_revision(const mvcc_hasher_t *self)
 {
     return self->revision;
 }
-
-int mvcc_hash(const kv_reader_t *reader, const mvcc_head_t *head, int64_t revision, uint32_t *hash)
-{
-    *hash = 0;
-    mvcc_hasher_t *self = NULL;
-    int rc = mvcc_hasher_new(&self, reader, head, revision);
-    if (rc == 0) {
-        rc = mvcc_hasher_step(self, SIZE_MAX);
-        *hash = mvcc_hasher_result(self);
-    }
-    mvcc_hasher_destroy(&self);
-    return rc;
-}

@@ -270,42 +270,6 @@ int mvcc_get_latest(const kv_reader_t *reader, const mvcc_head_t *head, slice_t 
     return rc;
 }
 
-static int each_of_range(const kv_reader_t *reader, const mvcc_interval_t *interval,
-                         mvcc_record_fn fn, void *context)
-{
-    mvcc_head_t head = {.revision = INT64_MAX};
-    mvcc_walk_t walk;
-    mvcc_walk_interval(&walk, reader, &head, head.revision, interval);
-    int rc = 0;
-    while (rc == 0) {
-        size_t rows_left = SIZE_MAX;
-        slice_t key;
-        mvcc_record_t record;
-        rc = mvcc_walk_next(&walk, &rows_left, &key, &record);
-        rc = rc ? rc : mvcc_record_load(reader, &walk.value, &record);
-        rc = rc ? rc : fn(context, key, &record);
-    }
-    mvcc_walk_deinit(&walk);
-    return rc == KV_ABSENT ? 0 : rc;
-}
-
-int mvcc_each(const kv_reader_t *reader, const mvcc_interval_t *interval, mvcc_record_fn fn,
-              void *context)
-{
-    if (!mvcc_is_single(interval)) {
-        return each_of_range(reader, interval, fn, context);
-    }
-    kv_value_t value = {0};
-    mvcc_record_t record;
-    int rc = mvcc_get(reader, interval->key, &value, &record);
-    if (rc) {
-        return rc == KV_ABSENT ? 0 : rc;
-    }
-    rc = fn(context, interval->key, &record);
-    kv_value_deinit(&value);
-    return rc;
-}
-
 /* The row holds the TTL. From LEVEL_CHECKPOINTS on, the checkpoint and the index of the grant may follow, and
  * from LEVEL_DEADLINES on, a fixed deadline after those. */
 static int parse_lease(int64_t id, slice_t row, mvcc_lease_t *lease)

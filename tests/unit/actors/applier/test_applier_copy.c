@@ -11,6 +11,7 @@
 #include "tests/support/migration_steps.h"
 #include "tests/support/mvcc_events.h"
 #include "tests/support/mvcc_model.h"
+#include "tests/support/mvcc_whole.h"
 #include "tests/support/scale.h"
 
 enum { SEEDS = SCALED(200), KEYS = 12, LEASES = 4, CHANGES_MAX = 600, ENTRIES_MAX = 2000 };

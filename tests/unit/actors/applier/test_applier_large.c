@@ -8,6 +8,7 @@
 #include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/applier_rig.h"
 #include "tests/support/kv_check.h"
+#include "tests/support/mvcc_whole.h"
 #include "tests/support/peer_sample.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"

@@ -3,6 +3,7 @@
 #include "actors/runtime/wiring.h"
 #include "base/xalloc.h"
 #include "tests/support/test.h"
+#include "tests/support/wiring_carries.h"
 
 static bool hold_reaches(actor_id_t from, actor_id_t target, unsigned depth)
 {

@@ -469,7 +469,7 @@ static int64_t check_snapshot(member_t *self, int code)
     assert_int_equal(snapshot_file_open(&file, io_posix(), self->out, &error), 0);
     assert_int_equal(snapshot_file_check_hash(&file, &error), 0);
     assert_int_equal(snapshot_file_database(&file, &bolt, &error), 0);
-    assert_null(import_database(&bolt, &(import_cfg_t){0}, kv, &imported));
+    assert_null(import_chain(&(backup_chain_t){.bolt = bolt}, &(import_cfg_t){0}, kv, &imported));
     snapshot_file_close(&file);
     assert_int_equal(mvcc_head(kv_latest(kv), &head), 0);
 

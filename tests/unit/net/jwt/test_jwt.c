@@ -69,8 +69,8 @@ static void check_pair(const char *method, const char *secret, const char *publi
     jwt_key_t *reader = public ? key_of(method, NULL, public) : jwt_key_ref(signer);
     buf_t token = {0};
     jwt_claims_t claims;
-    assert_true(jwt_key_signs(signer));
-    assert_int_equal(jwt_key_signs(reader), public == NULL);
+    assert_int_equal(jwt_sign(reader, &alice, &token), public ? -1 : 0);
+    buf_clear(&token);
     assert_int_equal(jwt_sign(signer, &alice, &token), 0);
     assert_int_equal(verify(reader, buf_slice(&token), &claims), 0);
     assert_int_equal(claims.revision, 12);

@@ -2,6 +2,7 @@
  * apart. */
 #include "net/zmtp/zmtp.h"
 #include "tests/support/test.h"
+#include "tests/support/zmtp_ping.h"
 
 TEST(a_greeting_is_read_when_it_is_whole)
 {

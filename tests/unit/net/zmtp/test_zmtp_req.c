@@ -4,6 +4,7 @@
 #include "net/zmtp/zmtp.h"
 #include "net/zmtp/zmtp_req.h"
 #include "tests/support/test.h"
+#include "tests/support/zmtp_ping.h"
 
 #define SIGNATURE     "\xff\0\0\0\0\0\0\0\1\x7f"
 #define LITERAL(text) slice(text, sizeof(text) - 1)

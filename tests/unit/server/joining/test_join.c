@@ -12,6 +12,7 @@
 #include "messages/limits.h"
 #include "tests/support/managed_sample.h"
 #include "tests/support/test.h"
+#include "tests/support/wal_open.h"
 
 /* Member n has the URLs n of this list. */
 static char *const urls_1[] = {(char[]){"http://a:1"}, (char[]){"http://a:2"}};

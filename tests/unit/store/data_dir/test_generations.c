@@ -6,6 +6,7 @@
 
 #include "base/xalloc.h"
 #include "store/data_dir/generations.h"
+#include "tests/support/generations_memory.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 

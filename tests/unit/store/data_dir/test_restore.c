@@ -14,6 +14,7 @@
 #include "store/wal/wal_dir.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
+#include "tests/support/wal_open.h"
 
 #define OLD_SEGMENT "0000000000000007.wal"
 

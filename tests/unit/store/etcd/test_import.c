@@ -95,7 +95,7 @@ static void import(sample_t *self, const import_cfg_t *cfg)
     write_rows(self, &layout, &again);
     assert_int_equal(bolt_open(&bolt, buf_slice(&self->file), &why), 0);
     self->kv = kv_memory_new();
-    self->error = import_database(&bolt, cfg, self->kv, &self->imported);
+    self->error = import_chain(&(backup_chain_t){.bolt = bolt}, cfg, self->kv, &self->imported);
     assert_int_equal(mvcc_head(kv_latest(self->kv), &self->head), 0);
 }
 

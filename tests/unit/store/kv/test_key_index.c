@@ -8,6 +8,7 @@
 #include "messages/version.h"
 #include "store/kv/key_index.h"
 #include "store/mvcc/write/mvcc_write.h"
+#include "tests/support/mvcc_whole.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
 

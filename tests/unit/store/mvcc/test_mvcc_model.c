@@ -15,6 +15,7 @@
 #include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/mvcc_events.h"
 #include "tests/support/mvcc_model.h"
+#include "tests/support/mvcc_whole.h"
 #include "tests/support/test.h"
 
 enum { SEEDS = 30, ENTRIES = 120, QUESTIONS = 60 };

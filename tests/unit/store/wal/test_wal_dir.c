@@ -17,6 +17,7 @@
 #include "tests/support/scale.h"
 #include "tests/support/test.h"
 #include "tests/support/tmpdir.h"
+#include "tests/support/wal_open.h"
 #include "tests/support/wal_rig.h"
 
 static long count_page_faults(void)

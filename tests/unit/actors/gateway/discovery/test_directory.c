@@ -8,6 +8,7 @@
 #include "base/prng.h"
 #include "messages/limits.h"
 #include "messages/services/address.h"
+#include "tests/support/directory_find.h"
 #include "tests/support/restore_removals.h"
 #include "tests/support/test.h"
 

@@ -6,6 +6,7 @@
 #include "base/wire.h"
 #include "messages/actor/msg.h"
 #include "messages/field_numbers.h"
+#include "tests/support/directory_find.h"
 #include "tests/support/fake_api.h"
 #include "tests/support/test.h"
 

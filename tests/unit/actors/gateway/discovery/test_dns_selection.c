@@ -8,6 +8,7 @@
 #include "actors/gateway/discovery/directory.h"
 #include "base/containers/hash.h"
 #include "base/prng.h"
+#include "tests/support/directory_find.h"
 #include "tests/support/scale.h"
 #include "tests/support/test.h"
 

@@ -8,6 +8,7 @@
 #include "messages/zmq/native_frame.h"
 #include "tests/support/test.h"
 #include "tests/support/zmtp_peer.h"
+#include "tests/support/zmtp_ping.h"
 
 enum { FRAME_MAX = 200000, WAITING_MAX = 4000, HANDSHAKE_US = 5000000 };
 

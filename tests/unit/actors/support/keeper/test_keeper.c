@@ -6,6 +6,7 @@
 #include "store/kv/kv.h"
 #include "store/kv/kv_impl.h"
 #include "tests/support/core_test.h"
+#include "tests/support/generations_memory.h"
 #include "tests/support/test.h"
 
 /* ---- a store that counts flushes, and fails when told ---- */

@@ -7,6 +7,7 @@
 #include "store/mvcc/meta/repairs.h"
 #include "store/mvcc/meta/restore_id.h"
 #include "store/mvcc/write/mvcc_load.h"
+#include "tests/support/generations_memory.h"
 #include "tests/support/keeper_rig.h"
 #include "tests/support/peer_sample.h"
 #include "tests/support/migration_steps.h"

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "messages/limits.h"
+#include "tests/support/generations_memory.h"
 #include "tests/support/keeper_rig.h"
 #include "tests/support/test.h"
 

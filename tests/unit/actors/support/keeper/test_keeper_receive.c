@@ -7,6 +7,7 @@
 #include "messages/limits.h"
 #include "store/mvcc/maintenance/snapshot_stream.h"
 #include "store/mvcc/mvcc_internal.h"
+#include "tests/support/generations_memory.h"
 #include "tests/support/keeper_rig.h"
 #include "tests/support/test.h"
 

@@ -6,6 +6,7 @@
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "store/mvcc/maintenance/snapshot_stream.h"
+#include "tests/support/generations_memory.h"
 #include "tests/support/keeper_rig.h"
 #include "tests/support/scale.h"
 #include "tests/support/test.h"

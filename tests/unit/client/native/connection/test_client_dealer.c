@@ -6,6 +6,7 @@
 #include "net/zmtp/zmtp.h"
 #include "tests/support/scale.h"
 #include "tests/support/test.h"
+#include "tests/support/zmtp_ping.h"
 
 enum { SEEDS = SCALED(16), MESSAGES = 60, FRAME_MAX = 40000 };
 

@@ -4,6 +4,7 @@
 #include "messages/zmq/native_frame.h"
 #include "net/zmtp/zmtp.h"
 #include "tests/support/test.h"
+#include "tests/support/zmtp_ping.h"
 
 static void write_greeting(buf_t *out)
 {

@@ -10,6 +10,7 @@
 #include "store/mvcc/read/mvcc_response.h"
 #include "store/mvcc/write/mvcc_write.h"
 #include "tests/support/mvcc_events.h"
+#include "tests/support/mvcc_whole.h"
 #include "tests/support/test.h"
 
 enum { KEYS = 12, POD_BYTES = 20000, LEASE = 7, FIRST_REVISION = 2 };

@@ -7,6 +7,7 @@
 #include "store/mvcc/write/mvcc_load.h"
 #include "tests/support/mvcc_events.h"
 #include "tests/support/mvcc_model.h"
+#include "tests/support/mvcc_whole.h"
 #include "tests/support/scale.h"
 #include "tests/support/migration_steps.h"
 #include "tests/support/test.h"

@@ -1,4 +1,5 @@
-/* generations_memory: generations as maps in memory (kv_memory.c), for the simulator. */
+#include "tests/support/generations_memory.h"
+
 #include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -6,7 +7,6 @@
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
-#include "store/data_dir/generations.h"
 
 typedef struct {
     uint64_t generation;
