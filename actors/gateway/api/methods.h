@@ -188,7 +188,7 @@ typedef enum {
     X(NATIVE_TOP, "quoral.Native", "Top", RPC_UNARY, NEEDS_ROOT, decode_top, \
       MAINTENANCE, api_on_native_top, .for_learners = true) \
     X(NATIVE_ENDPOINTS, "quoral.Native", "Endpoints", RPC_SERVER_STREAM, NEEDS_USER, decode_empty, \
-      ENDPOINTS, api_on_endpoints, .lists_endpoints = true, .is_endless = true, .works_leaderless = true) \
+      ENDPOINTS, api_on_endpoints, .is_endless = true, .works_leaderless = true) \
     X(NATIVE_VOTERS, "quoral.Native", "Voters", RPC_UNARY, NEEDS_ROOT, decode_number, \
       CLUSTER, api_on_native_voters, .read = api_voters_read, .applied = api_change_applied, \
       .in_doubt = api_change_in_doubt) \

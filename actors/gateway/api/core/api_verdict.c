@@ -297,14 +297,9 @@ static api_error_t refusal_as_stopping(const api_t *self, const api_call_t *info
     return is_refused ? repeatable_error(info->local, info->flags) : API_NONE;
 }
 
-/* The libraries of 0.20.0 know no stop notice. But they keep Native/Endpoints open, and fail over after "no leader". */
 api_error_t api_verdict_on_stop(const api_t *self, const call_t *call)
 {
-    if (!must_end(self, call->method, call->local, call->started_us)) {
-        return API_NONE;
-    }
-    bool is_notice = call->ops->lists_endpoints && (call->flags & CALL_FAILS_OVER);
-    return is_notice ? API_NO_LEADER : API_STOPPED;
+    return must_end(self, call->method, call->local, call->started_us) ? API_STOPPED : API_NONE;
 }
 
 api_error_t api_verdict_after_grace(const call_t *call)

@@ -70,12 +70,11 @@ struct api_method {
         writes; /* it may change keys, leases or users, so it keeps its place in a ZeroMQ session */
     bool
         is_ordered; /* a put, delete or transaction, whose order in a ZeroMQ session is guaranteed */
-    bool is_urgent;       /* it times out even while a joining member is catching up */
-    bool checks_health;   /* it fails as soon as the member is stopping */
-    bool lists_endpoints; /* ZeroMQ libraries keep this stream open */
-    bool costs_its_size;  /* a write whose size says how long it takes to apply */
-    bool unpacks;         /* decoding a request can take many times its size */
-    bool prefetches;      /* if call->range is a single key, the core prefetches its record */
+    bool is_urgent;      /* it times out even while a joining member is catching up */
+    bool checks_health;  /* it fails as soon as the member is stopping */
+    bool costs_its_size; /* a write whose size says how long it takes to apply */
+    bool unpacks;        /* decoding a request can take many times its size */
+    bool prefetches;     /* if call->range is a single key, the core prefetches its record */
 };
 
 /* Changes of the fields of api_t that services can react to. */
