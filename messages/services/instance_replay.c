@@ -53,7 +53,7 @@ instance_replay_t *instance_replay_new(instance_set_t *set, const removed_instan
 {
     instance_replay_t *self = xmalloc(sizeof *self);
     *self = (instance_replay_t){.set = set, .items = items, .n = n, .revision = revision};
-    self->past = set->is_conservative ? instance_set_new_conservative() : instance_set_new();
+    self->past = instance_set_new();
     return self;
 }
 

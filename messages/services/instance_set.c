@@ -39,7 +39,7 @@ static void count(instance_set_t *self, const instance_entry_t *entry, bool is_a
 static uint64_t drop_ms(const instance_set_t *self, const instance_entry_t *entry)
 {
     uint64_t until_ms = entry->expired_ms + instance_of(entry)->value.suspect_ms;
-    bool has_successor = !self->is_conservative && entry->revision < self->successor_revision;
+    bool has_successor = entry->revision < self->successor_revision;
     return has_successor ? earlier(entry->forget_ms, until_ms) : until_ms;
 }
 
@@ -91,13 +91,6 @@ instance_set_t *instance_set_new_with_layout(const layout_t *layout)
 {
     instance_set_t *self = instance_set_new();
     self->layout = layout;
-    return self;
-}
-
-instance_set_t *instance_set_new_conservative(void)
-{
-    instance_set_t *self = instance_set_new();
-    self->is_conservative = true;
     return self;
 }
 
@@ -274,8 +267,7 @@ static bool suspect(instance_set_t *self, instance_entry_t *entry, size_t gone,
                     instance_set_event_t event)
 {
     const instance_t *value = &instance_of(entry)->value;
-    bool applies =
-        gone >= INSTANCE_MASS_EXPIRY_MIN || value->has_suspect_ms || self->is_conservative;
+    bool applies = gone >= INSTANCE_MASS_EXPIRY_MIN || value->has_suspect_ms;
     if (!applies || drop_ms(self, entry) <= self->now_ms) {
         return false;
     }
@@ -348,7 +340,7 @@ void instance_set_advance(instance_set_t *self, uint64_t time_ms)
     }
     /* Members forget an empty service (actors/gateway/discovery), so clients must not count its past expiries
      * either. */
-    if (self->present.n == 0 && !self->is_conservative) {
+    if (self->present.n == 0) {
         instance_list_deinit(&self->missing);
     }
 }

@@ -70,9 +70,6 @@ typedef struct instance_set instance_set_t;
 instance_set_t *instance_set_new(void);
 /* Creates the set for one folder of another framework (messages/services/layout_map.h). NULL is Quoral's own layout. */
 instance_set_t *instance_set_new_with_layout(const layout_t *layout);
-/* Creates a set with the suspects that clients of version 0.6.0 offer: more than half is always enough, and successors
- * are ignored. For callers that must know every instance that any client may still give work to. */
-instance_set_t *instance_set_new_conservative(void);
 void instance_set_destroy(instance_set_t **self_p);
 
 /* ---- input; times are revision timestamps, or 0 if unknown ---- */

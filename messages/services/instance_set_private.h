@@ -11,7 +11,6 @@ struct instance_set {
     instance_list_t expired; /* expired in the current revision */
     size_t ready_n;
     size_t suspects_n;
-    bool is_conservative;
     int64_t expiry_revision;    /* no suspect expired after this revision */
     int64_t successor_revision; /* instances that expired before this revision have a successor */
     uint64_t successor_ms;      /* when the newest successor became ready; 0 if unknown */

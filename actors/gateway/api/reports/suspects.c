@@ -36,7 +36,7 @@ suspects_t *suspects_new(uint64_t now_ms, bool scans_all, const memory_budget_t 
     self->memory = memory;
     self->now_ms = now_ms;
     self->scans_all = scans_all;
-    self->instances = instance_set_new_conservative();
+    self->instances = instance_set_new();
     return self;
 }
 

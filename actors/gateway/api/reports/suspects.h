@@ -2,9 +2,6 @@
  * but that clients still use, because most instances expired together (messages/services/instance_set.h). The result
  * includes instances that would become suspects if a few more expired now. Pure; one owner.
  *
- * Clients compute suspects themselves, and those of version 0.6.0 keep more of them for longer. This module uses that
- * more conservative rule.
- *
  * Call suspects_scan until it returns 0, then suspects_put for each live instance, then suspects_finish. If nothing has
  * expired recently, only the scan has a cost. */
 #pragma once

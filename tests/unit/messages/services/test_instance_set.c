@@ -283,18 +283,6 @@ TEST(only_a_new_instance_that_takes_work_is_a_successor)
                         "changed e ready, removed b suspect expired, removed c suspect expired");
 }
 
-TEST(a_conservative_set_has_the_suspects_of_old_clients)
-{
-    rig_t *rig = *state;
-    instance_set_destroy(&rig->set);
-    rig->set = instance_set_new_conservative();
-    put_all(rig, "a");
-    expire(rig, "a");
-    put(rig, "b", "");
-    pass(rig, WAIT_MS - 1);
-    assert_string_equal(list(rig), "a suspect, b ready");
-}
-
 TEST(with_an_explicit_time_one_of_one_is_a_majority_but_one_of_two_is_not)
 {
     rig_t *rig = *state;
