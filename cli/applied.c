@@ -139,8 +139,8 @@ int applied_query(const applied_t *self, int64_t timeout_ms, Quoral__AppliedResp
             return EXIT_DONE;
         }
         if (reply.is_unknown) {
-            fputs("Warning: this server cannot report which instances have applied a change: it is "
-                  "etcd, or Quoral older than 0.6.0\n",
+            fputs("Warning: this server cannot report which instances have applied a change: that "
+                  "needs a Quoral server\n",
                   self->cli->err);
         }
         if (!reply.answer && (is_over || !reply.is_late)) {
@@ -315,7 +315,7 @@ int applied_prepare(cli_t *cli, bool *is_wanted_p)
         cli->printer.ops != &printer_simple) {
         return printer_refuse(&cli->printer);
     }
-    /* Fail before the write if the query cannot work, because of missing permissions or an older server. */
+    /* Fail before the write if the query cannot work, because permissions are missing or the server is etcd. */
     applied_t first = {.cli = cli, .service = service};
     Quoral__AppliedResponse *answer = NULL;
     code = code == EXIT_DONE ? applied_query(&first, 0, &answer) : code;

@@ -103,13 +103,6 @@ static int read_keys(cli_t *cli, client_credentials_t *keys)
 
 /* ---- endpoints ---- */
 
-/* Version 0.1.0 does not say its port: then it is the default one, two above that for clients. */
-static uint32_t port_of(const Quoral__MemberResponse *member, const grpc_endpoint_t *client)
-{
-    bool is_first = strcmp(member->version, "0.1.0") == 0 && client->port;
-    return is_first ? (uint32_t)strtoul(client->port, NULL, 10) + 2 : member->native_port;
-}
-
 static const char TLS_FAILED[] = "the TLS handshake with the members failed; check --credentials "
                                  "(or --cacert, --cert and --key) and the endpoints";
 
@@ -154,7 +147,7 @@ static char *learn_endpoint(cli_t *cli, const char *endpoint, obstacles_t *obsta
     grpc_client_destroy(&grpc);
     int rc = grpc_endpoint_parse(endpoint, &client);
     char *native = NULL;
-    uint32_t port = rc == 0 && member ? port_of(member, &client) : 0;
+    uint32_t port = rc == 0 && member ? member->native_port : 0;
     obstacles->is_closed |= rc == 0 && member && port == 0;
     if (port > 0) {
         const char *host = client.unix_socket ? "localhost" : client.host;

@@ -1,9 +1,6 @@
 #include "cli/product.h"
 
 #include <stdlib.h>
-#include <string.h>
-
-#include "base/xalloc.h"
 
 grpc_client_t *product_connect(grpc_tls_t *tls, const char *endpoint, int64_t dial_timeout_ms)
 {
@@ -26,19 +23,6 @@ grpc_client_t *product_connect_any(grpc_tls_t *tls, const char *const *endpoints
     return client;
 }
 
-/* Recognises Quoral 0.1.0, which has the service but not the method. */
-static Quoral__MemberResponse *first_version(const grpc_status_t *status)
-{
-    if (status->code != GRPC_UNIMPLEMENTED || strstr(status->message, "quoral.Native") == NULL ||
-        strstr(status->message, "unknown method") == NULL) {
-        return NULL;
-    }
-    Quoral__MemberResponse *member = xmalloc(sizeof *member);
-    quoral__member_response__init(member);
-    member->version = xstrdup("0.1.0");
-    return member;
-}
-
 Quoral__MemberResponse *product_ask(grpc_client_t *client, int64_t timeout_ms)
 {
     const char *refusal = NULL;
@@ -55,7 +39,6 @@ Quoral__MemberResponse *product_ask_as(grpc_client_t *client, int64_t timeout_ms
                          &quoral__member_response__descriptor, timeout_ms, &answer, &status) == 0) {
         return (Quoral__MemberResponse *)answer;
     }
-    Quoral__MemberResponse *member = first_version(&status);
     static const api_error_t refusals[] = {API_USER_EMPTY, API_CREDENTIAL_REFUSED,
                                            API_CREDENTIAL_EXPIRED};
     for (size_t i = 0; i < sizeof refusals / sizeof *refusals; i++) {
@@ -64,5 +47,5 @@ Quoral__MemberResponse *product_ask_as(grpc_client_t *client, int64_t timeout_ms
         }
     }
     grpc_status_deinit(&status);
-    return member;
+    return NULL;
 }

@@ -154,7 +154,7 @@ static void describe_session(exchange_t *x, slice_t token)
     json_write_bool(&json, "root", is_root);
     json_write_bool(&json, "writes", writes);
     json_write_bool(&json, "cookie", find_cookie(x).len > 0);
-    json_write_bool(&json, "relative_urls", true); /* `quoralctl console` skips older members */
+    json_write_bool(&json, "relative_urls", true); /* 0.24.0's `quoralctl console` needs it */
     api_status_t status = api_status(api);
     json_write_bool(&json, "current", status.is_current && !status.conflict);
     json_write_bool(&json, "leader", status.leader != 0 && !status.conflict);

@@ -24,8 +24,7 @@ static int call(cli_t *cli, const char *path, const ProtobufCMessage *request, r
                  cli_command_timeout_ms(cli), retry, &response, &error);
     *response_p = (Quoral__CredentialListResponse *)response;
     if (rc == GRPC_UNIMPLEMENTED) {
-        (void)fputs("Warning: credentials need a server that runs Quoral 0.15.0 or later\n",
-                    cli->err);
+        (void)fputs("Warning: credentials need a Quoral server\n", cli->err);
     } else if (rc == GRPC_NOT_FOUND) {
         (void)fputs("Warning: nothing was revoked; `credentials list` shows the users and IDs\n",
                     cli->err);
@@ -164,10 +163,6 @@ static int print_list(cli_t *cli, const char *verb, const char *user,
 
 static void warn_of_missing_usage(const cli_t *cli, const Quoral__CredentialListResponse *list)
 {
-    if (!list->has_usage) {
-        (void)fputs("Warning: usage is unknown, because this member runs a version before 0.19.0\n",
-                    cli->err);
-    }
     for (size_t i = 0; i < list->n_missing_members; i++) {
         print_escaped(cli->err, "Warning: the usage does not include member ",
                       list->missing_members[i]);

@@ -5,8 +5,6 @@
 #include "cli/commands/commands.h"
 #include "native.pb-c.h"
 
-#define FIRST_VERSION "0.21.0"
-
 enum { POLL_MS = 200, SAVE_MIN_MS = 5000 };
 
 /* Replaces *overview_p, which may be NULL. */
@@ -26,13 +24,6 @@ static int retire(cli_t *cli, const Quoral__OverviewResponse *overview, uint64_t
     Quoral__BackupRetireRequest request = QUORAL__BACKUP_RETIRE_REQUEST__INIT;
     for (size_t i = 0; i < overview->n_members; i++) {
         const Quoral__MemberOverview *member = overview->members[i];
-        if (!member->missing[0] && strverscmp(member->version, FIRST_VERSION) < 0) {
-            return cli_fail(cli, EXIT_ERROR,
-                            "nothing was changed, because %s runs %s, which forgets a continuous "
-                            "backup only when it restarts. Run this command when all members run "
-                            "at least " FIRST_VERSION,
-                            member->name, member->version);
-        }
         if (member->backup_epoch > request.backup_epoch) {
             request.backup_epoch = member->backup_epoch;
         }

@@ -300,10 +300,9 @@ static int retry_later(copier_t *self, char *error)
         return cli_fail(cli, EXIT_ERROR, "%s (backups need the role root)", self->status.message);
     }
     if (!has_new_token && (!self->warning || strcmp(error, self->warning) != 0)) {
-        archive_log(self->archive, "Warning: cannot copy: %s%s; retrying", error,
-                    self->status.code == GRPC_UNIMPLEMENTED
-                        ? " (the member needs Quoral 0.20.0 or later)"
-                        : "");
+        archive_log(
+            self->archive, "Warning: cannot copy: %s%s; retrying", error,
+            self->status.code == GRPC_UNIMPLEMENTED ? " (this command needs a Quoral server)" : "");
         free(self->warning);
         self->warning = xstrdup(error);
     }

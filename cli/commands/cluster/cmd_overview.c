@@ -250,19 +250,6 @@ static void print_missing_voters(FILE *out, const Quoral__OverviewResponse *answ
     cluster_print_missing_voters(out, "The", voters, answer->voters_target);
 }
 
-/* Members before 0.21.0 cannot tell, so the latest report to one of the others counts. */
-static bool is_copy_unverified(const Quoral__OverviewResponse *answer)
-{
-    const Quoral__MemberOverview *latest = NULL;
-    for (size_t i = 0; i < answer->n_members; i++) {
-        const Quoral__MemberOverview *member = answer->members[i];
-        if (member->copy_check[0] && (!latest || member->copied_ms > latest->copied_ms)) {
-            latest = member;
-        }
-    }
-    return latest && strcmp(latest->copy_check, "unverified") == 0;
-}
-
 static void print_copied(FILE *out, const Quoral__OverviewResponse *answer)
 {
     const Quoral__MemberOverview *latest = NULL;
@@ -276,7 +263,7 @@ static void print_copied(FILE *out, const Quoral__OverviewResponse *answer)
         go_format_duration((int64_t)((latest->now_ms - latest->copied_ms) / 1000) * 1000000000,
                            age);
         (void)fprintf(out, "The last copy of the continuous backup is %s old.%s\n", age,
-                      is_copy_unverified(answer)
+                      strcmp(latest->copy_check, "unverified") == 0
                           ? " It is unverified: no check has found it at the destination."
                           : "");
     }

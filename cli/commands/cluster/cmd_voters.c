@@ -69,8 +69,7 @@ static int fetch(cli_t *cli, uint32_t target, ProtobufCMessage **response_p)
                       &quoral__voters_response__descriptor, cli_command_timeout_ms(cli),
                       target ? RETRY_NEVER : RETRY_REPEATABLE, response_p, &error);
     if (rc == GRPC_UNIMPLEMENTED) {
-        (void)fputs("Warning: member voters needs a server that runs Quoral 0.10.0 or later\n",
-                    cli->err);
+        (void)fputs("Warning: member voters needs a Quoral server\n", cli->err);
     }
     return cli_report(cli, EXIT_ERROR, error);
 }

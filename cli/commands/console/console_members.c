@@ -83,10 +83,7 @@ static char *describe_problem(const console_member_t *member)
         return xstrdup("not logged in: pass --user, or --credentials that are neither expired nor "
                        "revoked");
     }
-    if (member->status.code == GRPC_OK) {
-        return xstrdup("this command needs a member of version 0.20 or later");
-    }
-    if (member->status.code == GRPC_UNIMPLEMENTED) {
+    if (member->status.code == GRPC_OK || member->status.code == GRPC_UNIMPLEMENTED) {
         return xstrdup("the server has no console; see quorald's --console");
     }
     slice_t text = slice_trim(buf_slice(&member->response), "\n");
@@ -101,7 +98,7 @@ static void evaluate(console_member_t *member, const char *wanted_user)
         json_loadb((const char *)member->response.data, member->response.len, 0, NULL);
     const char *user = json_string_value(json_object_get(session, "user"));
     bool is_logged_in = user && user[0] && (!wanted_user || strcmp(user, wanted_user) == 0);
-    member->has_console = json_is_true(json_object_get(session, "relative_urls"));
+    member->has_console = json_is_string(json_object_get(session, "mode"));
     member->is_current = member->has_console && json_is_true(json_object_get(session, "current"));
     member->accepts_user =
         member->has_console && (is_logged_in || json_is_false(json_object_get(session, "users")));

@@ -110,7 +110,7 @@ static void print_line(const log_printer_t *self, const Quoral__PositionedEvent 
 
 /* ---- the command ---- */
 
-/* Filters by time here too, because older members ignore since_ms. */
+/* since_ms only says where to start reading, and a backup is read from the start of a chain. */
 static void on_change(void *context, const Quoral__PositionedEvent *change)
 {
     const log_printer_t *self = context;

@@ -71,8 +71,7 @@ char *restore_call_send(cli_t *cli, const Quoral__RestoreRequest *request, int64
         protobuf_c_message_free_unpacked(answer, NULL);
     } else if (rc == GRPC_UNIMPLEMENTED) {
         char *cause = error;
-        error = xasprintf("%s (all members must run Quoral %s or later)", cause,
-                          request->only_changes ? "0.5.0" : "0.4.0");
+        error = xasprintf("%s (this command needs a Quoral server)", cause);
         free(cause);
     }
     return error;

@@ -67,8 +67,7 @@ static const char *remedy(const side_t *side, bool is_etcd)
                          "they are copied, etcd's passwords replace Quoral's.";
     }
     if (!is_etcd && (status->code == GRPC_UNIMPLEMENTED || cli_is_error(status, API_NOT_CAPABLE))) {
-        return "QUORAL_ENDPOINTS or --endpoints must name Quoral 0.19 or later, and --from must "
-               "name etcd.";
+        return "QUORAL_ENDPOINTS or --endpoints must name Quoral, and --from must name etcd.";
     }
     if (!is_etcd && cli_is_error(status, API_NO_SPACE)) {
         return "Give Quoral more disk space or a higher quota, run `quoralctl alarm disarm` "

@@ -19,7 +19,7 @@ static const flag_def_t top_flags[] = {
     {0},
 };
 
-enum { INTERVAL_MS_MIN = 100, RETRY_PAUSE_MS = 25 };
+enum { INTERVAL_MS_MIN = 100 };
 
 typedef struct {
     cli_t *cli;
@@ -90,24 +90,12 @@ static int fail(top_command_t *self, const char *error)
 {
     cli_t *cli = self->cli;
     if (self->status.code == GRPC_UNIMPLEMENTED) {
-        fputs(
-            strstr(self->status.message, "unknown method")
-                ? "Warning: this member is too old for top; use the endpoint of a member that "
-                  "runs Quoral 0.9.0 or later\n"
-                : "Warning: top needs a Quoral server; etcd does not record the load of clients\n",
-            cli->err);
+        fputs("Warning: top needs a Quoral server; etcd does not record the load of clients\n",
+              cli->err);
     } else if (self->status.code == GRPC_PERMISSION_DENIED) {
         fputs("Warning: top shows the keys of all users, so it requires the root role\n", cli->err);
     }
     return cli_fail(cli, EXIT_ERROR, "%s", error);
-}
-
-/* During an upgrade, only some endpoints know the call. The others get --dial-timeout to connect. */
-static bool should_try_next(const top_command_t *self, int64_t begin_ms)
-{
-    const cli_t *cli = self->cli;
-    return self->status.code == GRPC_UNIMPLEMENTED && grpc_client_endpoints(cli->client) > 1 &&
-           cli_now_ms() - begin_ms < flags_duration_ns(&cli->flags, "dial-timeout") / NS_PER_MS;
 }
 
 /* Replaces self->top. Returns 0, or an exit code after printing the error. */
@@ -116,19 +104,9 @@ static int fetch(top_command_t *self)
     cli_t *cli = self->cli;
     cli_call_t call = {attempt_call, self, cli_command_timeout_ms(cli), RETRY_LEADERLESS};
     char *error = NULL;
-    for (int64_t begin_ms = cli_now_ms();; free(error)) {
-        /* This stays if the search for a member times out before the call is sent. */
-        grpc_status_set(&self->status, GRPC_UNAVAILABLE, "");
-        if (cli_repeat(cli, cli->client, &call, &error) == 0) {
-            return EXIT_DONE;
-        }
-        if (!should_try_next(self, begin_ms)) {
-            break;
-        }
-        grpc_client_move_on(cli->client);
-        nanosleep(&(struct timespec){.tv_nsec = (long)RETRY_PAUSE_MS * NS_PER_MS}, NULL);
-    }
-    int code = fail(self, error);
+    /* This stays if the search for a member times out before the call is sent. */
+    grpc_status_set(&self->status, GRPC_UNAVAILABLE, "");
+    int code = cli_repeat(cli, cli->client, &call, &error) == 0 ? EXIT_DONE : fail(self, error);
     free(error);
     return code;
 }

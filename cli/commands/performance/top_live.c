@@ -33,9 +33,8 @@ typedef struct {
 
 bool top_may_retry(const grpc_status_t *status)
 {
-    /* Unimplemented comes from an endpoint that has not been upgraded, after a failover to it. */
     return status->code == GRPC_UNAVAILABLE || status->code == GRPC_DEADLINE_EXCEEDED ||
-           status->code == GRPC_RESOURCE_EXHAUSTED || status->code == GRPC_UNIMPLEMENTED;
+           status->code == GRPC_RESOURCE_EXHAUSTED;
 }
 
 /* ---- calls ---- */

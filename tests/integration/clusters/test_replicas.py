@@ -195,9 +195,9 @@ def test_member_voters_explains_what_it_cannot_do(ctl):
         assert done.returncode == 1 and "this cluster does not use --join" in done.stderr
 
 
-def test_member_voters_names_the_version_that_it_needs(build, new_member):
+def test_member_voters_says_that_it_needs_quoral(build, new_member):
     done = Ctl(build.ctl, new_member(binary=support.reference()[1])).run("member", "voters")
-    assert done.returncode == 1 and "needs a server that runs Quoral 0.10.0 or later" in done.stderr
+    assert done.returncode == 1 and "needs a Quoral server" in done.stderr
 
 
 def test_users_log_in_on_a_replica_and_only_root_sets_the_voters(build, new_cluster):
