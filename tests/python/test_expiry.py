@@ -26,8 +26,15 @@ class ExpiryTest(unittest.TestCase):
         return call
 
     def sent(self):
-        return [self.session.calls.flight[_native.HEADER.unpack(frames[0])[5]]
-                for frames in iter(lambda: self.session.output(self.now), None)]
+        """Answers the PINGs by which the session paces its requests."""
+        calls = []
+        for frames in iter(lambda: self.session.output(self.now), None):
+            header = _native.HEADER.unpack(frames[0])
+            if header[2] == _native.PING:
+                self.session.message(1, self.member.answer(_native.PONG), self.now)
+            else:
+                calls.append(self.session.calls.flight[header[5]])
+        return calls
 
     def answer(self, call, body=b"", code=Code.OK):
         self.session.message(1, self.member.answer(_native.DONE, call.id, code, body), self.now)

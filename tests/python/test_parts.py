@@ -30,9 +30,9 @@ class Wire:
 
 
 class Rig:
-    def __init__(self, accepts_parts=True):
+    def __init__(self):
         self.welcome = b"".join(_wire.number(field, value) for field, value in (
-            (4, 1000), (5, 64), (6, 64 << 20), (11, int(accepts_parts))))
+            (4, 1000), (5, 64), (6, 64 << 20)))
         self.session, self.now = Session(["tcp://a:1"]), 100.0
         self.up, self.down = Wire(), Wire()
         self.sent = self.acknowledged = 0
@@ -108,12 +108,6 @@ class PartsTest(unittest.TestCase):
         rig.answer(_native.DONE, call.id, Code.CANCELLED, b"cancelled")
         rig.until(lambda: rig.done)
         self.assertEqual(call.error.text, "cancelled")
-
-    def test_an_older_member_gets_no_parts(self):
-        rig = Rig(accepts_parts=False)
-        rig.call(LARGE[:3 * PART])
-        rig.until(lambda: rig.requests or rig.parts)
-        self.assertFalse(rig.parts)
 
 
 if __name__ == "__main__":

@@ -186,7 +186,6 @@ static void welcome(client_session_t *self, slice_t body, uint64_t now_us)
     self->member = read.member;
     self->heartbeat_us = read.heartbeat_us;
     self->window = read.window;
-    self->accepts_parts = read.accepts_parts;
     self->upload = (client_upload_t){0};
     self->calls_max =
         read.calls_max < CLIENT_CALLS_FLIGHT_MAX ? read.calls_max : CLIENT_CALLS_FLIGHT_MAX;
@@ -542,7 +541,7 @@ static void step_up(client_session_t *self, uint64_t now_us)
         client_session_control(self, NATIVE_PING, 0);
         self->asked_us = now_us;
         self->acknowledged = self->received;
-    } else if (self->accepts_parts && self->received - self->acknowledged >= NATIVE_PART_BYTES) {
+    } else if (self->received - self->acknowledged >= NATIVE_PART_BYTES) {
         client_session_control(self, NATIVE_PONG, 0); /* the member paces its responses by these */
         self->acknowledged = self->received;
     }

@@ -81,7 +81,7 @@ static client_call_t *next_ready(client_session_t *self, uint64_t now_us)
 static client_call_t *next_call(client_session_t *self, uint64_t now_us)
 {
     client_call_t *call = next_ready(self, now_us);
-    if (!self->accepts_parts || (call && !call->yields && call->body.len <= NATIVE_PART_BYTES)) {
+    if (call && !call->yields && call->body.len <= NATIVE_PART_BYTES) {
         return call;
     }
     if (!client_upload_has_credit(&self->upload, now_us)) {
@@ -122,8 +122,7 @@ static size_t write_call(client_session_t *self, client_call_t *call, uint64_t n
         }
     }
     bool is_last = true;
-    slice_t body = self->accepts_parts ? client_upload_next(&self->upload, call, &is_last)
-                                       : buf_slice(&call->body);
+    slice_t body = client_upload_next(&self->upload, call, &is_last);
     if (!is_last) {
         write_header(self, (native_header_t){.command = NATIVE_PART, .call = call->id});
         frames[1] = body;

@@ -65,7 +65,6 @@ struct client_session {
     uint64_t rotation_until_us; /* when ROTATION_WAITING ends at the latest */
     bool is_learner;            /* the member has rejected a call because it is a learner */
 
-    bool accepts_parts; /* the member accepts PART messages; 0.6.0 and earlier do not */
     client_upload_t upload;
     buf_t joined; /* the response that is being delivered, if it arrived in parts */
 

@@ -34,7 +34,6 @@ static void take_number(client_welcome_t *out, const wire_field_t *field)
     case PB_NATIVE_WELCOME_HISTORY_ID: out->member.history_id = field->value; break;
     case PB_NATIVE_WELCOME_IS_UNAVAILABLE: out->is_unavailable = field->value != 0; break;
     case PB_NATIVE_WELCOME_IS_STOPPING: out->is_stopping = field->value != 0; break;
-    case PB_NATIVE_WELCOME_ACCEPTS_PARTS: out->accepts_parts = field->value != 0; break;
     case PB_NATIVE_WELCOME_ACCEPTS_RECALL: out->member.accepts_recall = field->value != 0; break;
     case PB_NATIVE_WELCOME_LISTS_ENDPOINTS: out->member.lists_endpoints = field->value != 0; break;
     default: break;

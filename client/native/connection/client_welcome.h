@@ -8,7 +8,6 @@ typedef struct {
     uint64_t heartbeat_us;
     uint64_t window;
     size_t calls_max;
-    bool accepts_parts;
     bool is_unavailable, is_stopping;
 } client_welcome_t;
 

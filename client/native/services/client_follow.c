@@ -119,7 +119,7 @@ static uint64_t due_us(const client_follow_t *self, const client_entry_t *entry)
                                                                      : self->report_us;
 }
 
-/* A rejected report, for example by an older member, is retried only at the periodic interval. */
+/* A rejected report is retried only at the periodic interval. */
 static void on_done(client_call_t *call, uint64_t now_us)
 {
     client_follow_t *self = call->owner;

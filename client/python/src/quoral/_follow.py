@@ -102,8 +102,7 @@ class Follow:
         session.call(self.call, now)
 
     def _on_done(self, call: Call, now: float) -> None:
-        """Schedules the next report. A rejected one, as by an older member, is retried only at the periodic interval.
-        """
+        """Schedules the next report. A rejected one is retried only at the periodic interval."""
         self.call = None
         is_refused = call.code not in (Code.OK, Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
         self.soon_at = self.report_at if is_refused else now + GAP

@@ -222,7 +222,6 @@ class Member(NamedTuple):
     progress: float
     publish_url: str
     publish_port: int
-    accepts_parts: bool = False
     lists_endpoints: bool = False
     publisher_id: int = 0
     history_id: int = 0  # 0 if unknown
@@ -249,7 +248,6 @@ def read_welcome(body: bytes) -> Optional[Member]:
     port = read.number(_pb.NATIVE_WELCOME_PUBLISH_PORT)
     return Member(read.number(_pb.NATIVE_WELCOME_CLUSTER_ID), read.number(_pb.NATIVE_WELCOME_MEMBER_ID), heartbeat,
                   calls_max, window, progress or heartbeat, urls[0] if urls else "", port if port <= 0xFFFF else 0,
-                  bool(read.number(_pb.NATIVE_WELCOME_ACCEPTS_PARTS)),
                   bool(read.number(_pb.NATIVE_WELCOME_LISTS_ENDPOINTS)), read.number(_pb.NATIVE_WELCOME_PUBLISHER_ID),
                   read.number(_pb.NATIVE_WELCOME_HISTORY_ID), bool(read.number(_pb.NATIVE_WELCOME_IS_UNAVAILABLE)),
                   bool(read.number(_pb.NATIVE_WELCOME_IS_STOPPING)),

@@ -625,7 +625,7 @@ class Session:
               or self.received - self.acknowledged >= self.member.window // 4):
             self.controls.append((_native.PING, 0))
             self.pinged_at, self.acknowledged = now, self.received
-        elif self.member.accepts_parts and self.received - self.acknowledged >= _native.PART_BYTES:
+        elif self.received - self.acknowledged >= _native.PART_BYTES:
             self.controls.append((_native.PONG, 0))  # the member paces its responses by these
             self.acknowledged = self.received
 
@@ -680,7 +680,7 @@ class Session:
                 call = self.calls.next(now, self.calls.has(call), min(member.calls_max, FLIGHT_MAX))
         elif call.id or now < call.not_before:
             call = None
-        if not member.accepts_parts or (call and not call.yields and len(call.body) <= _native.PART_BYTES):
+        if call and not call.yields and len(call.body) <= _native.PART_BYTES:
             return call
         return self.calls.flight.get(self.upload.call, call) if self.upload.has_credit(now) else None
 
@@ -699,7 +699,7 @@ class Session:
             self.calls.launch(call)
             if call.yields and not call.is_repeatable:
                 self.newest_sent = max(self.newest_sent, call.number)
-        body, is_last = self.upload.next(call) if self.member.accepts_parts else (call.body, True)
+        body, is_last = self.upload.next(call)
         if not is_last:
             return [self._header(_native.PART, call.id), body]
         flags = (0 if call.stays_open else _native.FLAG_END) | (_native.FLAG_REQUIRE_LEADER if call.needs_leader else 0)

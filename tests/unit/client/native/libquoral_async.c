@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include <zmq.h>
 
+#include "base/buf.h"
 #include "base/xalloc.h"
 #include "client/quoral.h"
 #include "messages/zmq/native_frame.h"
@@ -26,6 +27,7 @@ typedef struct {
     atomic_bool is_stopping;
     atomic_int held; /* calls that are not answered */
     uint64_t sent;
+    buf_t request; /* the parts that have arrived */
 } member_t;
 
 static void say(member_t *self, zmq_msg_t *id, native_header_t header, slice_t body)
@@ -37,8 +39,11 @@ static void say(member_t *self, zmq_msg_t *id, native_header_t header, slice_t b
     zmq_msg_init(&copy);
     zmq_msg_copy(&copy, id);
     zmq_msg_send(&copy, self->socket, ZMQ_SNDMORE);
-    zmq_send(self->socket, bytes, sizeof bytes, ZMQ_SNDMORE);
-    zmq_send(self->socket, body.data, body.len, 0);
+    bool has_body = header.command != NATIVE_PONG;
+    zmq_send(self->socket, bytes, sizeof bytes, has_body ? ZMQ_SNDMORE : 0);
+    if (has_body) {
+        zmq_send(self->socket, body.data, body.len, 0);
+    }
     self->sent += header.command == NATIVE_DONE ? native_octets(body.len) : 0;
 }
 
@@ -60,12 +65,18 @@ static void answer(member_t *self, zmq_msg_t *id, const native_message_t *messag
     native_header_t done = {.command = NATIVE_DONE, .call = message->header.call};
     if (message->header.command == NATIVE_HELLO) {
         welcome(self, id, message->header.call);
+    } else if (message->header.command == NATIVE_PING) {
+        say(self, id, (native_header_t){.command = NATIVE_PONG}, slice_str(""));
+    } else if (message->header.command == NATIVE_PART) {
+        buf_append(&self->request, message->body.data, message->body.len);
     } else if (message->header.command == NATIVE_CALL) {
+        buf_append(&self->request, message->body.data, message->body.len);
         if (slice_equal(message->method, slice_str("test/Echo"))) {
-            say(self, id, done, message->body);
+            say(self, id, done, buf_slice(&self->request));
         } else {
             atomic_fetch_add(&self->held, 1);
         }
+        buf_clear(&self->request);
     }
 }
 
@@ -94,6 +105,7 @@ static void *serve(void *arg)
         }
     }
     zmq_close(self->socket);
+    buf_deinit(&self->request);
     return NULL;
 }
 

@@ -54,26 +54,34 @@ static void start(client_call_t *call, uint64_t ttl_s, bool is_read)
     client_session_call(session, call, time_us);
 }
 
+static void respond(native_header_t header, const slice_t *body)
+{
+    uint8_t bytes[NATIVE_HEADER_BYTES];
+    header.octets = session->received;
+    native_header_write(bytes, &header);
+    slice_t frames[] = {slice(bytes, sizeof bytes), body ? *body : slice_str("")};
+    client_session_message(session, 0, frames, body ? 2 : 1, time_us);
+}
+
+/* Answers the PINGs by which the session paces its requests. */
 static client_call_t *sent(void)
 {
     slice_t frames[NATIVE_FRAMES_MAX];
     size_t count = 0;
-    if (!client_session_output(session, time_us, frames, &count)) {
-        return NULL;
+    while (client_session_output(session, time_us, frames, &count)) {
+        native_message_t message;
+        assert_int_equal(native_decode(NATIVE_FROM_CLIENT, frames, count, &message), NATIVE_OK);
+        if (message.header.command != NATIVE_PING) {
+            return client_calls_find(&session->calls, message.header.call);
+        }
+        respond((native_header_t){.command = NATIVE_PONG, .call = message.header.call}, NULL);
     }
-    native_message_t message;
-    assert_int_equal(native_decode(NATIVE_FROM_CLIENT, frames, count, &message), NATIVE_OK);
-    return client_calls_find(&session->calls, message.header.call);
+    return NULL;
 }
 
 static void answer(const client_call_t *call, grpc_code_t code, slice_t body)
 {
-    uint8_t header[NATIVE_HEADER_BYTES];
-    native_header_write(header, &(native_header_t){.command = NATIVE_DONE,
-                                                   .call = call->id,
-                                                   .argument = code,
-                                                   .octets = session->received});
-    client_session_message(session, 0, (slice_t[]){slice(header, sizeof header), body}, 2, time_us);
+    respond((native_header_t){.command = NATIVE_DONE, .call = call->id, .argument = code}, &body);
 }
 
 /* Returns by how much a key outlives its TTL. A lease's ID is the time at which it ends. */
