@@ -43,15 +43,10 @@ static int select_check(service_health_t *self, cli_t *cli)
 int service_health_init(service_health_t *self, cli_t *cli)
 {
     const flags_t *flags = &cli->flags;
-    /* For compatibility, the interval is also the timeout unless --health-timeout is given. */
-    bool is_both =
-        flags_changed(flags, "health-interval") && !flags_changed(flags, "health-timeout");
     int64_t interval_ms = flags_duration_ns(flags, "health-interval") / NS_PER_MS;
     *self = (service_health_t){.command = flags_string(flags, "health"),
                                .interval_ms = interval_ms,
-                               .timeout_ms =
-                                   is_both ? interval_ms
-                                           : flags_duration_ns(flags, "health-timeout") / NS_PER_MS,
+                               .timeout_ms = flags_duration_ns(flags, "health-timeout") / NS_PER_MS,
                                .retries = flags_int(flags, "health-retries")};
     if (interval_ms < 1) {
         return cli_fail(cli, EXIT_BAD_ARGS, "--health-interval must be at least 1ms");

@@ -43,9 +43,7 @@ const flag_def_t service_run_flags[] = {
     {"health-tcp", 0, FLAG_STRING, "",
      "HOST:PORT for the health check; the instance is ready while that port accepts connections"},
     {"health-interval", 0, FLAG_DURATION, "1s", "time between health checks"},
-    {"health-timeout", 0, FLAG_DURATION, "5s",
-     "a health check fails if it takes longer than this; defaults to --health-interval if only "
-     "that is set"},
+    {"health-timeout", 0, FLAG_DURATION, "5s", "a health check fails if it takes longer than this"},
     {"health-retries", 0, FLAG_INT, "1",
      "consecutive failed health checks before the instance becomes unready"},
     {"drain", 0, FLAG_DURATION, "10s",

@@ -100,11 +100,10 @@ def test_exit_code_is_passed_on_although_sigchld_is_ignored(world):
     assert runner.wait() == 3
 
 
-def test_health_check_is_limited_by_the_interval_only_if_that_is_the_only_flag(world):
+def test_health_check_is_limited_by_its_timeout_and_not_by_the_interval(world):
     default = run(world, "default", "--health=sleep 1.3", *SLEEP)
-    strict = run(world, "strict", "--health=sleep 1.3", "--health-interval=1s", *SLEEP)
-    checks = run(world, "checks", "--health=sleep 0.3; echo checked >&2", "--health-interval=100ms",
-                 "--health-timeout=60s", *SLEEP)
+    strict = run(world, "strict", "--health=sleep 1.3", "--health-timeout=1s", *SLEEP)
+    checks = run(world, "checks", "--health=sleep 0.3; echo checked >&2", "--health-interval=100ms", *SLEEP)
     strict.expect(r"^strict is not registered: the health command fails \(timed out after 1s\)$")
     default.expect("^default registered$")
     checks.expect("^checks registered$")
