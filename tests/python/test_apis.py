@@ -49,14 +49,6 @@ class ApisTest(unittest.TestCase):
         self.assertEqual(plain, set(CLASSES))
         self.assertEqual(set(quoral.aio.__all__), {*CLASSES, "Stream"})
 
-    def test_a_star_import_keeps_names_that_were_free_in_earlier_releases(self):
-        names = ["Headers", "Response", "headers"]
-        program = dict.fromkeys(names, "own")
-        exec("from quoral import *", program)
-        for name in names:
-            self.assertEqual(program[name], "own")
-            self.assertTrue(callable(getattr(quoral, name)))
-
     def test_the_methods_and_properties_are_the_same(self):
         plain, aio = ({"%s.%s" % (name, one) for name in CLASSES for one in members(module, name)}
                       for module in (quoral, quoral.aio))

@@ -147,16 +147,10 @@ def asyncio_entries(name: str, cls: type, synchronous: type) -> Iterator[str]:
     yield from (entries[member] for member in described)
 
 
-def public_names(module: Any) -> list[str]:
-    """Returns the names in __all__, and those that the module exports with `import X as X`."""
-    aliases = (node for node in ast.walk(ast.parse(inspect.getsource(module))) if isinstance(node, ast.alias))
-    return [*module.__all__, *(alias.name for alias in aliases if alias.asname == alias.name)]
-
-
 def python_names() -> Iterator[str]:
     sys.path.insert(0, str(ROOT / "client/python/src"))
     for module in map(importlib.import_module, PYTHON_MODULES):
-        exports = {name: getattr(module, name) for name in sorted(public_names(module), key=str.lower)}
+        exports = {name: getattr(module, name) for name in sorted(module.__all__, key=str.lower)}
         yield f"\n## {module.__name__}"
         if module.__name__ == "quoral.aio":
             yield "\nEach class has the members of its synchronous version above. Only the differences are listed."

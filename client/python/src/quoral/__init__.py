@@ -6,13 +6,13 @@ It offers reads, writes, transactions, watches, caches, leases, locks and servic
 
 from ._fleet import Event, Instance, Reason
 from ._follower import Follower
-from ._head import Headers as Headers, Response as Response  # noqa: F401
+from ._head import Headers, Response
 from ._lease import LeaseState
 from ._lock import LockState
 from ._prefix import Prefix
 from ._registration import ServiceState
 from ._scan import Scan
-from ._serve import caller, headers as headers, remaining_time  # noqa: F401
+from ._serve import caller, headers, remaining_time
 from ._stats import Stats
 from ._watch import Watch
 from ._worker import Worker
@@ -26,11 +26,10 @@ from .pools import Pool
 from .services import Discovery, Lease, Service
 
 __version__ = "0.25.0"
-# A name added here would replace a program's own in `from quoral import *`. Newer names are imported as `X as X`
-# instead, which makes them public for type checkers.
 __all__ = [
     "Change", "Client", "Code", "Deleted", "Discovery", "Error", "Event", "Follower", "Found", "HandlerError",
-    "Instance", "KeyValue", "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool", "Prefix",
-    "Reason", "Scan", "Service", "ServiceState", "Snapshot", "Stats", "Watch", "Worker", "Written", "caller", "delete",
-    "delete_all", "get", "get_all", "key", "put", "raw", "remaining_time", "txn",
+    "Headers", "Instance", "KeyValue", "Lease", "LeaseState", "Lock", "LockState", "Operation", "Outcome", "Pool",
+    "Prefix", "Reason", "Response", "Scan", "Service", "ServiceState", "Snapshot", "Stats", "Watch", "Worker",
+    "Written", "caller", "delete", "delete_all", "get", "get_all", "headers", "key", "put", "raw", "remaining_time",
+    "txn",
 ]

@@ -18,9 +18,6 @@ def to_bytes(text: Text) -> bytes:
     raise refuse("a key or value must be bytes or UTF-8 encodable text (got %s)" % type(text).__name__)
 
 
-octets = to_bytes  # earlier releases exposed it under this name
-
-
 class KeyValue(NamedTuple):
     """A key with its value and metadata.
 

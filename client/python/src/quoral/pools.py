@@ -23,7 +23,7 @@ import zmq
 
 from . import _checks, _engine, _pool
 from ._binding import check_key
-from ._engine import CallbackThread, Engine, Pending, call_back, clock
+from ._engine import CallbackThread, Engine, Part, Pending, call_back, clock
 from ._filter import Filter
 from ._fleet import Event
 from ._frames import to_frame
@@ -37,7 +37,7 @@ from ._process import is_failure
 from ._scoped import closed_on_error
 from ._sockets import Keys
 from .errors import Code, Error
-from .services import Closing, Discovery
+from .services import Discovery
 
 Frame = Union[bytes, bytearray, memoryview, str, "array.array[Any]", zmq.Frame]  # or any other buffer
 Frames = Union[List[bytes], List[str], List[Frame], Tuple[Frame, ...]]
@@ -47,7 +47,7 @@ ATTEMPTS_MAX = 100
 HEARTBEAT_TIMEOUT_MIN, HEARTBEAT_TIMEOUT_MAX = 0.1, 3600
 
 
-class Pool(Closing):
+class Pool(Part):
     """Sends requests to the instances of a service. Created by `Client.pool`, and thread-safe.
 
     A failed request raises Error. If its `may_have_happened` is false, the request was not sent and is safe to repeat.

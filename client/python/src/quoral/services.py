@@ -26,8 +26,6 @@ FOLLOWS_MAX, FOLLOWS_BYTES_MAX = 16, 4000
 ADDRESS_MAX, METADATA_BYTES_MAX = 1023, 8191
 REFRESH_BYTES_MAX = 128  # a worker may add "failing", and an IPv6 host in "address" and "Addr"
 REQUEST_BYTES_MAX = 19  # an operator adds "set_paused"
-Closing = Part  # earlier releases exposed it under this name
-FleetFeed = InstanceSetFeed  # earlier releases exposed it under this name
 
 
 class Lease(Part):
