@@ -15,6 +15,5 @@ struct auth_view {
     size_t names_n;
     Etcdserverpb__AuthPermission *const *permissions;
     size_t permissions_n;
-    const Etcdserverpb__AuthStatusResponse *status;
     bool has_no_fields; /* etcdctl does not support -w fields for it */
 };

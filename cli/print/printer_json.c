@@ -1,110 +1,110 @@
-/* -w json: Go's encoding/json of the structs etcdctl holds, one object per line. The names and which
- * members are left out when empty are etcdctl's. */
+/* -w json: Go's encoding/json of the structs etcdctl holds, one object per line. Most of those are generated from
+ * the .proto files, so they are printed from protobuf-c's descriptors. The others have etcdctl's own names. */
+#include <assert.h>
 #include <inttypes.h>
 
 #include "cli/print/auth_view.h"
 #include "cli/print/json.h"
 
-/* ---- parts ---- */
+/* ---- generated structs ---- */
+
+static void write_message(json_writer_t *j, const char *name, const ProtobufCMessage *message);
+
+static void write_singular(json_writer_t *j, const ProtobufCFieldDescriptor *field, const void *at)
+{
+    const char *name = field->name;
+    const ProtobufCBinaryData *bytes = at;
+    switch (field->type) {
+    case PROTOBUF_C_TYPE_BOOL: json_omitempty_bool(j, name, *(const protobuf_c_boolean *)at); break;
+    case PROTOBUF_C_TYPE_ENUM: json_omitempty_i64(j, name, *(const int32_t *)at); break;
+    case PROTOBUF_C_TYPE_UINT32: json_omitempty_u64(j, name, *(const uint32_t *)at); break;
+    case PROTOBUF_C_TYPE_INT64: json_omitempty_i64(j, name, *(const int64_t *)at); break;
+    case PROTOBUF_C_TYPE_UINT64: json_omitempty_u64(j, name, *(const uint64_t *)at); break;
+    case PROTOBUF_C_TYPE_STRING: json_omitempty_text(j, name, *(char *const *)at); break;
+    case PROTOBUF_C_TYPE_BYTES:
+        json_omitempty_base64(j, name, slice(bytes->data, bytes->len));
+        break;
+    case PROTOBUF_C_TYPE_MESSAGE: write_message(j, name, *(ProtobufCMessage *const *)at); break;
+    default: assert(!"a type that no printed message has");
+    }
+}
+
+static void write_repeated(json_writer_t *j, const ProtobufCFieldDescriptor *field, const void *at,
+                           size_t n)
+{
+    if (field->type == PROTOBUF_C_TYPE_STRING) {
+        json_omitempty_texts(j, field->name, *(char **const *)at, n);
+    } else if (n > 0) {
+        assert(field->type == PROTOBUF_C_TYPE_MESSAGE);
+        ProtobufCMessage *const *items = *(ProtobufCMessage * *const *)at;
+        json_write_open(j, field->name, '[');
+        for (size_t i = 0; i < n; i++) {
+            write_message(j, NULL, items[i]);
+        }
+        json_write_close(j, ']');
+    }
+}
+
+/* Writes the fields after the first `skipped`, without braces. Go uses the declared names, and omits zero values. Only
+ * a oneof lets these messages contain their own type, so without those the types bound the depth. */
+static void write_fields(json_writer_t *j, const ProtobufCMessage *message, unsigned skipped)
+{
+    const char *base = (const char *)message;
+    for (unsigned i = skipped; message != NULL && i < message->descriptor->n_fields; i++) {
+        const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
+        assert(!(field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF));
+        if (field->label == PROTOBUF_C_LABEL_REPEATED) {
+            const void *count = base + field->quantifier_offset;
+            write_repeated(j, field, base + field->offset, *(const size_t *)count);
+        } else {
+            write_singular(j, field, base + field->offset);
+        }
+    }
+}
+
+/* Omits NULL. */
+static void write_message(json_writer_t *j, const char *name, const ProtobufCMessage *message)
+{
+    if (message != NULL) {
+        json_write_open(j, name, '{');
+        write_fields(j, message, 0);
+        json_write_close(j, '}');
+        json_line_drain(j);
+    }
+}
+
+static void print_message(printer_t *self, const ProtobufCMessage *message)
+{
+    json_writer_t *j = json_line_begin(self->out);
+    write_message(j, NULL, message);
+    json_line_end(&j);
+}
+
+static void write_header(json_writer_t *j, const Etcdserverpb__ResponseHeader *header)
+{
+    write_message(j, "header", (const ProtobufCMessage *)header);
+}
 
 static void header_members(json_writer_t *j, const Etcdserverpb__ResponseHeader *header)
 {
-    if (header != NULL) {
-        json_omitempty_u64(j, "cluster_id", header->cluster_id);
-        json_omitempty_u64(j, "member_id", header->member_id);
-        json_omitempty_i64(j, "revision", header->revision);
-        json_omitempty_u64(j, "raft_term", header->raft_term);
-    }
-}
-
-static void header_some(json_writer_t *j, const char *name,
-                        const Etcdserverpb__ResponseHeader *header)
-{
-    if (header != NULL) {
-        json_write_open(j, name, '{');
-        header_members(j, header);
-        json_write_close(j, '}');
-    }
-}
-
-static void kv_some(json_writer_t *j, const char *name, const Mvccpb__KeyValue *kv)
-{
-    if (kv == NULL) {
-        return;
-    }
-    json_write_open(j, name, '{');
-    json_omitempty_base64(j, "key", slice(kv->key.data, kv->key.len));
-    json_omitempty_i64(j, "create_revision", kv->create_revision);
-    json_omitempty_i64(j, "mod_revision", kv->mod_revision);
-    json_omitempty_i64(j, "version", kv->version);
-    json_omitempty_base64(j, "value", slice(kv->value.data, kv->value.len));
-    json_omitempty_i64(j, "lease", kv->lease);
-    json_write_close(j, '}');
-    json_line_drain(j);
-}
-
-static void kvs_some(json_writer_t *j, const char *name, Mvccpb__KeyValue **kvs, size_t n)
-{
-    if (n == 0) {
-        return;
-    }
-    json_write_open(j, name, '[');
-    for (size_t i = 0; i < n; i++) {
-        kv_some(j, NULL, kvs[i]);
-    }
-    json_write_close(j, ']');
-}
-
-static void range_object(json_writer_t *j, const char *name,
-                         const Etcdserverpb__RangeResponse *answer)
-{
-    json_write_open(j, name, '{');
-    header_some(j, "header", answer->header);
-    kvs_some(j, "kvs", answer->kvs, answer->n_kvs);
-    json_omitempty_bool(j, "more", answer->more);
-    json_omitempty_i64(j, "count", answer->count);
-    json_write_close(j, '}');
-}
-
-static void put_object(json_writer_t *j, const char *name, const Etcdserverpb__PutResponse *answer)
-{
-    json_write_open(j, name, '{');
-    header_some(j, "header", answer->header);
-    kv_some(j, "prev_kv", answer->prev_kv);
-    json_write_close(j, '}');
-}
-
-static void del_object(json_writer_t *j, const char *name,
-                       const Etcdserverpb__DeleteRangeResponse *answer)
-{
-    json_write_open(j, name, '{');
-    header_some(j, "header", answer->header);
-    json_omitempty_i64(j, "deleted", answer->deleted);
-    kvs_some(j, "prev_kvs", answer->prev_kvs, answer->n_prev_kvs);
-    json_write_close(j, '}');
+    write_fields(j, (const ProtobufCMessage *)header, 0);
 }
 
 /* ---- answers ---- */
 
 static void json_print_range(printer_t *self, const Etcdserverpb__RangeResponse *answer)
 {
-    json_writer_t *j = json_line_begin(self->out);
-    range_object(j, NULL, answer);
-    json_line_end(&j);
+    print_message(self, &answer->base);
 }
 
 static void json_print_put(printer_t *self, const Etcdserverpb__PutResponse *answer)
 {
-    json_writer_t *j = json_line_begin(self->out);
-    put_object(j, NULL, answer);
-    json_line_end(&j);
+    print_message(self, &answer->base);
 }
 
 static void json_print_del(printer_t *self, const Etcdserverpb__DeleteRangeResponse *answer)
 {
-    json_writer_t *j = json_line_begin(self->out);
-    del_object(j, NULL, answer);
-    json_line_end(&j);
+    print_message(self, &answer->base);
 }
 
 /* quoralctl sends no nested transactions, so none comes back; one would show as {}. */
@@ -114,13 +114,13 @@ static void response_op_object(json_writer_t *j, const Etcdserverpb__ResponseOp 
     json_write_open(j, "Response", '{');
     switch (op->response_case) {
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE:
-        range_object(j, "response_range", op->response_range);
+        write_message(j, "response_range", &op->response_range->base);
         break;
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
-        put_object(j, "response_put", op->response_put);
+        write_message(j, "response_put", &op->response_put->base);
         break;
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
-        del_object(j, "response_delete_range", op->response_delete_range);
+        write_message(j, "response_delete_range", &op->response_delete_range->base);
         break;
     default: break;
     }
@@ -132,7 +132,7 @@ static void json_print_txn(printer_t *self, const Etcdserverpb__TxnResponse *ans
 {
     json_writer_t *j = json_line_begin(self->out);
     json_write_open(j, NULL, '{');
-    header_some(j, "header", answer->header);
+    write_header(j, answer->header);
     json_omitempty_bool(j, "succeeded", answer->succeeded);
     if (answer->n_responses > 0) {
         json_write_open(j, "responses", '[');
@@ -157,12 +157,7 @@ static void json_print_watch(printer_t *self, const watch_view_t *view)
     } else {
         json_write_open(j, "Events", '[');
         for (size_t i = 0; i < view->events_n; i++) {
-            const Mvccpb__Event *event = view->events[i];
-            json_write_open(j, NULL, '{');
-            json_omitempty_i64(j, "type", event->type);
-            kv_some(j, "kv", event->kv);
-            kv_some(j, "prev_kv", event->prev_kv);
-            json_write_close(j, '}');
+            write_message(j, NULL, &view->events[i]->base);
         }
         json_write_close(j, ']');
     }
@@ -190,11 +185,7 @@ static void json_print_revoke(printer_t *self, int64_t id,
                               const Etcdserverpb__LeaseRevokeResponse *answer)
 {
     (void)id;
-    json_writer_t *j = json_line_begin(self->out);
-    json_write_open(j, NULL, '{');
-    header_some(j, "header", answer->header);
-    json_write_close(j, '}');
-    json_line_end(&j);
+    print_message(self, &answer->base);
 }
 
 static void json_print_keep_alive(printer_t *self,
@@ -250,80 +241,67 @@ static void json_print_leases(printer_t *self, const Etcdserverpb__LeaseLeasesRe
     json_line_end(&j);
 }
 
-static void hex_id(json_writer_t *j, const char *name, uint64_t id)
+/* --hex shows the ids of the cluster and its members as strings, in answers about members alone. Those ids come first
+ * in their messages. It also shows what is missing or empty. */
+static void hex_header(json_writer_t *j, const Etcdserverpb__ResponseHeader *header)
 {
-    json_write_format(j, name, "%" PRIx64, id);
-}
-
-/* --hex shows the ids of the cluster and its members as strings, in answers about members alone. */
-static void members_header(json_writer_t *j, const Etcdserverpb__ResponseHeader *header, bool hex)
-{
-    if (!hex) {
-        header_some(j, "header", header);
-        return;
-    }
     if (header == NULL) {
         json_write_null(j, "header");
         return;
     }
     json_write_open(j, "header", '{');
-    hex_id(j, "cluster_id", header->cluster_id);
-    hex_id(j, "member_id", header->member_id);
-    json_omitempty_i64(j, "revision", header->revision);
-    json_omitempty_u64(j, "raft_term", header->raft_term);
+    json_write_format(j, "cluster_id", "%" PRIx64, header->cluster_id);
+    json_write_format(j, "member_id", "%" PRIx64, header->member_id);
+    write_fields(j, &header->base, 2);
     json_write_close(j, '}');
 }
 
-static void member_object(json_writer_t *j, const char *name, const Etcdserverpb__Member *member,
-                          bool hex)
+static void hex_member(json_writer_t *j, const char *name, const Etcdserverpb__Member *member)
 {
-    json_write_open(j, name, '{');
-    if (hex) {
-        hex_id(j, "ID", member->id);
-    } else {
-        json_omitempty_u64(j, "ID", member->id);
-    }
-    json_omitempty_text(j, "name", member->name);
-    json_omitempty_texts(j, "peerURLs", member->peerurls, member->n_peerurls);
-    json_omitempty_texts(j, "clientURLs", member->clienturls, member->n_clienturls);
-    json_omitempty_bool(j, "isLearner", member->islearner);
-    json_write_close(j, '}');
-}
-
-static void members_array(json_writer_t *j, Etcdserverpb__Member *const *members, size_t n,
-                          bool hex)
-{
-    if (n == 0 && !hex) {
+    if (member == NULL) {
+        json_write_null(j, name);
         return;
     }
+    json_write_open(j, name, '{');
+    json_write_format(j, "ID", "%" PRIx64, member->id);
+    write_fields(j, &member->base, 1);
+    json_write_close(j, '}');
+}
+
+static void hex_members(json_writer_t *j, Etcdserverpb__Member *const *members, size_t n)
+{
     json_write_open(j, "members", '[');
     for (size_t i = 0; i < n; i++) {
-        member_object(j, NULL, members[i], hex);
+        hex_member(j, NULL, members[i]);
     }
     json_write_close(j, ']');
 }
 
 static void json_print_members(printer_t *self, const Etcdserverpb__MemberListResponse *answer)
 {
+    if (!self->hex) {
+        print_message(self, &answer->base);
+        return;
+    }
     json_writer_t *j = json_line_begin(self->out);
     json_write_open(j, NULL, '{');
-    members_header(j, answer->header, self->hex);
-    members_array(j, answer->members, answer->n_members, self->hex);
+    hex_header(j, answer->header);
+    hex_members(j, answer->members, answer->n_members);
     json_write_close(j, '}');
     json_line_end(&j);
 }
 
 static void json_print_member_add(printer_t *self, const Etcdserverpb__MemberAddResponse *answer)
 {
+    if (!self->hex) {
+        print_message(self, &answer->base);
+        return;
+    }
     json_writer_t *j = json_line_begin(self->out);
     json_write_open(j, NULL, '{');
-    members_header(j, answer->header, self->hex);
-    if (answer->member != NULL) {
-        member_object(j, "member", answer->member, self->hex);
-    } else if (self->hex) {
-        json_write_null(j, "member");
-    }
-    members_array(j, answer->members, answer->n_members, self->hex);
+    hex_header(j, answer->header);
+    hex_member(j, "member", answer->member);
+    hex_members(j, answer->members, answer->n_members);
     json_write_close(j, '}');
     json_line_end(&j);
 }
@@ -338,11 +316,7 @@ static void json_print_move_leader(printer_t *self, uint64_t from, uint64_t to,
 {
     (void)from;
     (void)to;
-    json_writer_t *j = json_line_begin(self->out);
-    json_write_open(j, NULL, '{');
-    header_some(j, "header", answer->header);
-    json_write_close(j, '}');
-    json_line_end(&j);
+    print_message(self, &answer->base);
 }
 
 static void json_print_health(printer_t *self, const endpoint_health_t *items, size_t n)
@@ -365,30 +339,6 @@ static void json_print_health(printer_t *self, const endpoint_health_t *items, s
     json_line_end(&j);
 }
 
-static void status_object(json_writer_t *j, const Etcdserverpb__StatusResponse *status)
-{
-    json_write_open(j, "Status", '{');
-    header_some(j, "header", status->header);
-    json_omitempty_text(j, "version", status->version);
-    json_omitempty_i64(j, "dbSize", status->dbsize);
-    json_omitempty_u64(j, "leader", status->leader);
-    json_omitempty_u64(j, "raftIndex", status->raftindex);
-    json_omitempty_u64(j, "raftTerm", status->raftterm);
-    json_omitempty_u64(j, "raftAppliedIndex", status->raftappliedindex);
-    json_omitempty_texts(j, "errors", status->errors, status->n_errors);
-    json_omitempty_i64(j, "dbSizeInUse", status->dbsizeinuse);
-    json_omitempty_bool(j, "isLearner", status->islearner);
-    json_omitempty_text(j, "storageVersion", status->storageversion);
-    json_omitempty_i64(j, "dbSizeQuota", status->dbsizequota);
-    if (status->downgradeinfo != NULL) {
-        json_write_open(j, "downgradeInfo", '{');
-        json_omitempty_bool(j, "enabled", status->downgradeinfo->enabled);
-        json_omitempty_text(j, "targetVersion", status->downgradeinfo->targetversion);
-        json_write_close(j, '}');
-    }
-    json_write_close(j, '}');
-}
-
 static void json_print_status(printer_t *self, const endpoint_status_t *items, size_t n)
 {
     json_writer_t *j = json_line_begin(self->out);
@@ -399,7 +349,7 @@ static void json_print_status(printer_t *self, const endpoint_status_t *items, s
         for (size_t i = 0; i < n; i++) {
             json_write_open(j, NULL, '{');
             json_write_text(j, "Endpoint", items[i].endpoint);
-            status_object(j, items[i].status);
+            write_message(j, "Status", &items[i].status->base);
             if (items[i].product_version != NULL) {
                 json_write_text(j, "QuoralVersion", items[i].product_version);
                 json_write_u64(j, "QuoralQuota", items[i].product_quota);
@@ -421,12 +371,7 @@ static void json_print_hashkv(printer_t *self, const endpoint_hashkv_t *items, s
         for (size_t i = 0; i < n; i++) {
             json_write_open(j, NULL, '{');
             json_write_text(j, "Endpoint", items[i].endpoint);
-            json_write_open(j, "HashKV", '{');
-            header_some(j, "header", items[i].hash->header);
-            json_omitempty_u64(j, "hash", items[i].hash->hash);
-            json_omitempty_i64(j, "compact_revision", items[i].hash->compact_revision);
-            json_omitempty_i64(j, "hash_revision", items[i].hash->hash_revision);
-            json_write_close(j, '}');
+            write_message(j, "HashKV", &items[i].hash->base);
             json_write_close(j, '}');
         }
         json_write_close(j, ']');
@@ -434,52 +379,24 @@ static void json_print_hashkv(printer_t *self, const endpoint_hashkv_t *items, s
     json_line_end(&j);
 }
 
+/* One type reads all lists of names, so its field does not have the name to print. */
 static void json_print_auth(printer_t *self, const auth_view_t *view)
 {
+    if (view->list_name == NULL) {
+        print_message(self, view->answer);
+        return;
+    }
     json_writer_t *j = json_line_begin(self->out);
     json_write_open(j, NULL, '{');
-    header_some(j, "header", view->header);
-    if (view->list_name != NULL) {
-        json_omitempty_texts(j, view->list_name, view->names, view->names_n);
-    }
-    if (view->permissions_n > 0) {
-        json_write_open(j, "perm", '[');
-        for (size_t i = 0; i < view->permissions_n; i++) {
-            const Etcdserverpb__AuthPermission *permission = view->permissions[i];
-            json_write_open(j, NULL, '{');
-            json_omitempty_i64(j, "permType", permission->permtype);
-            json_omitempty_base64(j, "key", slice(permission->key.data, permission->key.len));
-            json_omitempty_base64(j, "range_end",
-                                  slice(permission->range_end.data, permission->range_end.len));
-            json_write_close(j, '}');
-        }
-        json_write_close(j, ']');
-    }
-    if (view->status != NULL) {
-        json_omitempty_bool(j, "enabled", view->status->enabled);
-        json_omitempty_u64(j, "authRevision", view->status->authrevision);
-    }
+    write_header(j, view->header);
+    json_omitempty_texts(j, view->list_name, view->names, view->names_n);
     json_write_close(j, '}');
     json_line_end(&j);
 }
 
 static void json_print_alarms(printer_t *self, const Etcdserverpb__AlarmResponse *answer)
 {
-    json_writer_t *j = json_line_begin(self->out);
-    json_write_open(j, NULL, '{');
-    header_some(j, "header", answer->header);
-    if (answer->n_alarms > 0) {
-        json_write_open(j, "alarms", '[');
-        for (size_t i = 0; i < answer->n_alarms; i++) {
-            json_write_open(j, NULL, '{');
-            json_omitempty_u64(j, "memberID", answer->alarms[i]->memberid);
-            json_omitempty_u64(j, "alarm", (uint64_t)answer->alarms[i]->alarm);
-            json_write_close(j, '}');
-        }
-        json_write_close(j, ']');
-    }
-    json_write_close(j, '}');
-    json_line_end(&j);
+    print_message(self, &answer->base);
 }
 
 static void json_print_file_summary(printer_t *self, const file_summary_t *file)

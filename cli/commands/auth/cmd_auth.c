@@ -96,8 +96,7 @@ static int run_status(cli_t *cli, const strings_t *args)
         return code;
     }
     const Etcdserverpb__AuthStatusResponse *status = (const void *)answer;
-    auth_view_t view = {
-        .header = status->header, .answer = answer, .status = status, .has_no_fields = true};
+    auth_view_t view = {.header = status->header, .answer = answer, .has_no_fields = true};
     buf_printf(&view.text, "Authentication Status: %s\nAuthRevision: %llu\n",
                status->enabled ? "true" : "false", (unsigned long long)status->authrevision);
     code = auth_view_print(cli, &view);
