@@ -56,8 +56,8 @@ QUORAL_API bool quoral_serve(quoral_client_t *client, const quoral_service_optio
 QUORAL_API void quoral_answer_add(quoral_answer_t *self, quoral_bytes_t frame);
 
 /* Makes the request fail with `code` and a copy of `text`, which may be NULL. The reply's frames and any later error
- * are discarded. A code that is not an error becomes QUORAL_UNKNOWN. A REQ socket or a pool before 0.14.0 cannot read
- * an error, so it gets no reply, and the text is logged. */
+ * are discarded. A code that is not an error becomes QUORAL_UNKNOWN. A REQ socket cannot read an error, so it gets no
+ * reply, and the text is logged. */
 QUORAL_API void quoral_answer_fail(quoral_answer_t *self, quoral_code_t code, const char *text);
 
 /* Returns the time until the caller stops waiting, 0 after that, or UINT32_MAX if the request has no deadline. */
