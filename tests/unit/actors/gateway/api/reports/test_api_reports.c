@@ -245,9 +245,11 @@ static void expect_applied_after_rescan(api_rig_t *rig, uint64_t call)
 TEST(a_suspect_is_waited_for_until_it_is_back_or_given_up)
 {
     api_rig_t *rig = *state;
-    begin_with(rig, 3);
+    begin_with(rig, 4);
     expire(rig, LEASE);
     expire(rig, LEASE + 2);
+    expire(rig, LEASE + 3);
+    pass(rig, (TTL_S + 1) * 1000);
     uint64_t call = ask(rig, 4, (char *)(uintptr_t) "/config/x", 600000);
     expect_rescan(rig, 1, "a");
     expect_rescan(rig, 2, NULL);
@@ -256,20 +258,17 @@ TEST(a_suspect_is_waited_for_until_it_is_back_or_given_up)
     expect_applied_after_rescan(rig, call);
 }
 
-/* Clients of version 0.6.0 still offer them, although they are fewer than three and have a successor. */
-TEST(the_suspects_of_old_clients_are_waited_for)
+/* Clients keep no suspects here, although most instances have expired. */
+TEST(fewer_than_three_expired_instances_are_waited_for_only_one_ttl)
 {
     api_rig_t *rig = *state;
     begin_with(rig, 3);
     expire(rig, LEASE);
     expire(rig, LEASE + 2);
-    register_instance(rig, "d", "{\"address\":\"d\",\"follows\":[\"/config/\"]}", LEASE + 3);
     pass(rig, (TTL_S + 1) * 1000);
     uint64_t call = ask(rig, 4, (char *)(uintptr_t) "/config/x", 1);
-    msg_reports_ask_t question = expect_request(rig, 2);
-    pass(rig, RESCAN_US / 1000); /* the wait time is over */
-    answer(rig, question.req_id, (int64_t[]){9, 9}, 2);
-    expect_applied(rig, call, false, "ac");
+    answer(rig, expect_request(rig, 1).req_id, (int64_t[]){9}, 1);
+    expect_applied(rig, call, true, "");
 }
 
 TEST(an_instance_that_expires_during_the_wait_may_be_a_suspect)
