@@ -194,8 +194,9 @@ static bool await_exit(const bridge_forward_t *self, const forwarded_job_t *job)
            wait_for(self, -1, 0, give_up_us(job)) < 0;
 }
 
-/* Older pools do not retry after an error, so a broken connection is reported only if the program survives it. A
- * wrapper such as `npm start` exits some time after its server, whose closed port is the only sign until then. */
+/* Holds the handler after a broken connection, until it is clear whether the program survives. A dying program's port
+ * may close after its connections, and would accept the next job and lose it. A wrapper such as `npm start` exits some
+ * time after its server, whose closed port is the only sign until then. */
 static void await_survival(bridge_forward_t *self, const forwarded_job_t *job)
 {
     uint64_t until_us = give_up_us(job);
