@@ -6,7 +6,7 @@
 # service. Give your programs credentials instead (docs/guides/containers.md).
 
 x-secure: &secure
-  entrypoint: quoral-secure-entrypoint # missing in images before 0.15.0, which would ignore the secret
+  entrypoint: quoral-secure-entrypoint
   environment:
     QUORAL_SECRET: &secret /var/lib/quoral-secret/cluster.secret
     QUORALCTL_CREDENTIALS: *secret # quoralctl in a member's container acts as root

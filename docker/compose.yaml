@@ -4,7 +4,6 @@
 
 x-member: &member
   image: ${QUORAL_IMAGE:-quoral}
-  command: --replica=false # fails in images before 0.10.0, which would ignore QUORAL_JOIN
   restart: unless-stopped
   networks: [cluster]
   read_only: true

@@ -4,7 +4,7 @@
 # the chart's version. A digest overrides the tag. global.imageRegistry applies if the image names no registry.
 # image: registry.example/quoral:0.15.0
 
-# The Kubernetes secret that has cluster.secret from `quoralutl init`. It needs Quoral 0.15.0 or later.
+# The Kubernetes secret that has cluster.secret from `quoralutl init`.
 clusterSecret: ""
 
 # Further names for the members' certificates, such as that of a load balancer. This needs clusterSecret.

@@ -24,7 +24,7 @@ MACHINE = "-machine"  # the same: that of whole machines
 # What stands in for a member when the image is made of programs of this machine. The reference does not know our
 # variables.
 REFERENCE = """#!/bin/sh
-if [ "$1" = --replica=false ]; then # a founder in compose.yaml
+if [ $# = 0 ] && [ "$QUORAL_BACKUP_DIR" ]; then # a founder in compose.yaml
     set -- --listen-peer-urls=http://0.0.0.0:2380 --initial-advertise-peer-urls="http://$QUORAL_NAME:2380" \\
         --initial-cluster=quoral1=http://quoral1:2380,quoral2=http://quoral2:2380,quoral3=http://quoral3:2380
 fi

@@ -109,7 +109,7 @@ def test_rollback_repairs_a_member_that_the_upgrade_has_broken(build, compose, d
     folder = reader.folder
     reader.follow(commands("Secure the cluster")[:2])
     broken = folder.name + ":broken"
-    docker_engine.extend_image(broken, folder.new, "USER 0\nRUN sed -i '2i [ $1 != --replica=false ] || exit 1' "
+    docker_engine.extend_image(broken, folder.new, "USER 0\nRUN sed -i '2i [ $# != 0 ] || exit 1' "
                                "/usr/local/bin/quoral-entrypoint\nUSER 2379:2379\n")
     output = reader.type("! ./quoral-compose upgrade " + broken)
     assert "did not become healthy" in output

@@ -24,7 +24,7 @@ case "$*" in
     'compose '*config)
         echo services:
         [[ $* != *prod.* ]] || QUORAL_IMAGE=${PROD_IMAGE:-$QUORAL_IMAGE}
-        printf "  quoral%d:\n    image: ${QUORAL_IMAGE:-0.23}\n    volumes:\n    - b:/var/lib/quoral-backups\n" \
+        printf "  quoral%d:\n    image: ${QUORAL_IMAGE:-0.25}\n    volumes:\n    - b:/var/lib/quoral-backups\n" \
             ${MEMBERS:-1 2 3} ;;
     'ps -aq '*) [[ $REMOVED ]] || members "$@" ;;
     "diff $IN_LAYER") echo A /tmp/data/member/store ;;
@@ -38,7 +38,9 @@ case "$*" in
     'compose run -d '*) printf 'Step 1/9\none-off\n' ;;
     'compose run '*'quorald restore '* | 'compose run '*'quorald recover') echo done ;;
     'exec '*--health) exit 1 ;;
-    'compose run '*'quorald --help') echo quorald recover ;;
+    'compose run '*'quorald --version') echo "quorald Version: ${QUORAL_IMAGE:-0.25}" ;;
+    'compose run '*QUORAL_JOIN*) [[ -z $NO_JOIN ]] ;;
+    'compose stop '*) touch stopped ;;
     *State.Status*) [[ $DOWN == *$last=$(<$last)* ]] && echo restarting || echo running healthy ;;
     *RestartCount*) echo 3 ;;
     'inspect '*Image*) cat $last ;;
@@ -53,7 +55,7 @@ case "$*" in
         [[ $2 != "$LEARNER" && $2=$(<$2) != "$LEARNER" ]] || echo '"IsLearner" : true' ;;
 esac
 """
-NEWER, OLDER = "0.100", "0.9"
+NEWER, OLDER = "0.100", "0.24.0"
 MISSING = "Error: voters are missing"
 UNHEALTHY = "a is unhealthy: failed to commit proposal: %s\nError: unhealthy cluster"
 
@@ -72,7 +74,7 @@ def upgrade(directory):
     shutil.copy(DOCKER_DIR + "/quoral-compose", directory)
     manual.save(directory + "/docker", ENGINE)
     for number in "123":
-        pathlib.Path(directory, "quoral" + number).write_text("0.23\n")
+        pathlib.Path(directory, "quoral" + number).write_text("0.25\n")
     return to
 
 
@@ -83,13 +85,13 @@ def test_upgrade_needs_proof_that_all_voters_are_there(upgrade, report):
     assert (code, restarts) == (1, "") and report in output
 
 
-@pytest.mark.parametrize("report", ["", "Error: unknown flag: --all-voters", UNHEALTHY % "Active Alarm(s): NOSPACE"])
-def test_upgrade_continues_with_an_old_image_or_an_alarm(upgrade, report):
+@pytest.mark.parametrize("report", ["", UNHEALTHY % "Active Alarm(s): NOSPACE"])
+def test_upgrade_continues_with_an_alarm(upgrade, report):
     code, restarts, output = upgrade(NEWER, HEALTH=report)
-    assert (code, restarts) == (0, "231") and "./quoral-compose upgrade 0.23" in output
+    assert (code, restarts) == (0, "231") and "./quoral-compose upgrade 0.25" in output
 
 
-@pytest.mark.parametrize("fault", [{"HEALTH": MISSING, "LEARNER": "quoral3"}, {"DOWN": "quoral3=0.23"}])
+@pytest.mark.parametrize("fault", [{"HEALTH": MISSING, "LEARNER": "quoral3"}, {"DOWN": "quoral3=0.25"}])
 def test_only_a_rollback_continues_without_a_voter_and_starts_with_it(upgrade, fault):
     assert upgrade(NEWER, **fault)[:2] == (1, "")
     code, restarts, output = upgrade(OLDER, **fault)
@@ -97,28 +99,37 @@ def test_only_a_rollback_continues_without_a_voter_and_starts_with_it(upgrade, f
 
 
 def test_rollback_leaves_the_healthy_members_alone_if_the_older_image_does_not_help(upgrade):
-    down = "quoral3=0.23 quoral3=" + OLDER
+    down = "quoral3=0.25 quoral3=" + OLDER
     assert upgrade(OLDER, DOWN=down)[:2] == (1, "3")
     assert upgrade(OLDER, DOWN=down)[:2] == (1, "")
 
 
 def test_upgrade_deletes_a_layer_with_data_only_while_the_others_have_a_quorum(upgrade):
     for code, restarts, output in (upgrade(NEWER, IN_LAYER="quoral1", MEMBERS="1"),
-                                   upgrade(OLDER, IN_LAYER="quoral1", DOWN="quoral3=0.23")):
+                                   upgrade(OLDER, IN_LAYER="quoral1", DOWN="quoral3=0.25")):
         assert (code, restarts) == (1, "") and "on no volume" in output
     assert upgrade(NEWER, IN_LAYER="quoral2", LEARNER="quoral2=" + NEWER)[:2] == (1, "2")
 
 
 def test_failed_upgrade_is_rolled_back(upgrade):
     assert upgrade(NEWER, DOWN="quoral3=" + NEWER)[:2] == (1, "23")
-    assert upgrade("0.23", DOWN="quoral3=" + NEWER)[:2] == (0, "32")
+    assert upgrade("0.25", DOWN="quoral3=" + NEWER)[:2] == (0, "32")
+
+
+@pytest.mark.parametrize("old", ["0.9.0", "0.23.0"])
+def test_upgrade_refuses_an_early_release_as_its_target_or_on_any_member(upgrade, directory, old):
+    code, restarts, output = upgrade(old)
+    assert (code, restarts) == (1, "") and "has Quoral %s, but" % old in output
+    pathlib.Path(directory, "quoral2").write_text(old)
+    code, restarts, output = upgrade(NEWER)
+    assert (code, restarts) == (1, "") and "has Quoral %s, but" % old in output
 
 
 def test_upgrade_never_recommends_an_image_that_is_gone(upgrade):
-    code, restarts, output = upgrade(NEWER, GONE="0.23", DOWN="quoral2=" + NEWER)
+    code, restarts, output = upgrade(NEWER, GONE="0.25", DOWN="quoral2=" + NEWER)
     assert (code, restarts) == (1, "2") and "QUORAL_IMAGE=OLD" in output and ":previous" not in output
-    assert output.count("quorald Version: 0.23") == 2
-    assert upgrade(NEWER, GONE="0.23")[:2] == (0, "31")
+    assert output.count("quorald Version: 0.25") == 2
+    assert upgrade(NEWER, GONE="0.25")[:2] == (0, "31")
 
 
 def test_upgrade_uses_only_the_files_that_the_members_were_started_with(upgrade, directory):
@@ -156,9 +167,23 @@ def test_an_env_file_stops_a_restore_if_it_matters_and_an_upgrade_until_it_is_de
 
 @pytest.mark.parametrize("words, success", [("restore a", "== restored"), ("recover quoral1", "== recovered")])
 def test_success_is_reported_only_once_a_member_serves(script, words, success):
-    assert success in script(*words.split(), QUORAL_IMAGE="0.23", DOWN="quoral3=0.23")
-    output = script(*words.split(), QUORAL_IMAGE="0.23", DOWN="quoral1=0.23")
+    assert success in script(*words.split(), QUORAL_IMAGE="0.25", DOWN="quoral3=0.25")
+    output = script(*words.split(), QUORAL_IMAGE="0.25", DOWN="quoral1=0.25")
     assert "quoral1 does not serve" in output and success not in output
+
+
+@pytest.mark.parametrize("words", ["restore a", "recover quoral1"])
+def test_an_early_image_or_a_project_without_join_is_refused_before_a_member_stops(script, directory, words):
+    assert "needs 0.24.0 or later" in script(*words.split(), QUORAL_IMAGE="0.23.0")
+    assert "which set QUORAL_JOIN" in script(*words.split(), NO_JOIN="1")
+    assert not pathlib.Path(directory, "stopped").exists()
+
+
+def test_the_members_of_an_early_release_are_backed_up_and_restored_with_a_new_image(script, directory):
+    for number in "123":
+        pathlib.Path(directory, "quoral" + number).write_text("0.23.0")
+    assert "saved a snapshot" in script("backup", "a", QUORAL_IMAGE="0.23.0")
+    assert "== restored" in script("restore", "a", QUORAL_IMAGE=NEWER)
 
 
 def test_a_subdirectory_is_not_taken_for_a_move_behind_a_symbolic_link(script, directory):

@@ -20,7 +20,7 @@ from harness import netns, resources, support
 from harness.certificates import Authority
 from harness.support import wait_until
 
-MANIFEST = os.path.join(support.ROOT, "docker", "kubernetes", "quoral.yaml")
+MANIFEST = os.path.join(support.ROOT, "packaging", "kubernetes", "quoral.yaml")
 SECURED = os.path.join(support.ROOT, "packaging", "kubernetes", "secured", "quoral.yaml")
 CLIENTS = os.path.join(os.path.dirname(SECURED), "clients.yaml")
 CHART = os.path.join(support.ROOT, "packaging", "helm", "quoral")

@@ -12,7 +12,7 @@ import urllib.request
 from harness import resources, support
 from harness.cluster import CALM
 
-FOLDER = os.path.join(support.ROOT, "docker", "monitoring")
+FOLDER = os.path.join(support.ROOT, "packaging", "monitoring")
 RULES = ["cluster.rules.yml", "quoral.rules.yml"]
 METRIC = re.compile(r"\b(?:up|(?:etcd|quoral|grpc|process)_\w+)\b(?:\{[^}]*\})?")
 # The metrics, with their labels, that etcd's own alerts and dashboard query.

@@ -68,14 +68,7 @@ spec:
           {{- if eq $job "pull-image" }}
           command: [quorald, --version]
           {{- else }}
-          {{- /* An image before 0.24.0 lacks --check-config. With --version, it still refuses flags that it does not know. */}}
-          command:
-            - sh
-            - -c
-            - |
-              quorald --help-all 2>&1 | grep -q -e --check-config || exec quorald "$@" --version
-              exec quoral-entrypoint --check-config "$@"
-            - check-config
+          command: [quoral-entrypoint, --check-config]
           args:
             {{- toYaml $flags | nindent 12 }}
           env:
