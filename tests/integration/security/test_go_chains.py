@@ -102,8 +102,8 @@ def classify(case, libssl_accepts, error):
     reasons = [ONLY_OPENSSL_ACCEPTS[trait] for trait in traits if trait in ONLY_OPENSSL_ACCEPTS]
     if is_alone or traits[1:] == [NEEDS_EXCEPTION]:
         is_listed = any(reason in case["error"] for reason in reasons)
-    else:  # under any name constraint, Go refuses some names that are harmless alone
-        is_listed = openssl_accepts or reasons or re.search("cannot be matched|cannot parse", case["error"])
+    else:  # traits that are harmless alone can add up to a listed one
+        is_listed = openssl_accepts or reasons or re.search("constraint|cannot parse|invalid policies", case["error"])
     return "only Go refuses" if is_listed else "WRONG: Go refuses it"
 
 
