@@ -191,7 +191,7 @@ static bool set_topic(grants_t *self, subscriber_t *subscriber, bool is_wanted)
  *
  * While authentication is enabled, the progress topic carries only `closed`, so any user may have it. A watch cache
  * that receives `closed` watches over its request connection instead, where it may be logged in as a different user.
- * Caches up to 0.6.0 request the whole topic, and cannot use the progress notifications on the subscription's own.
+ * A cache that requests the whole topic cannot use the progress notifications on the subscription's own.
  * Events without them would put such a cache ahead of its watch, and it would conclude that this member lags. */
 static bool update_topics(grants_t *self, subscriber_t *subscriber, slice_t subscription,
                           api_error_t verdict)

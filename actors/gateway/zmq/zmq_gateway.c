@@ -408,8 +408,8 @@ static feeds_mode_t feeds_mode(const zmq_gateway_t *self)
                                                 : FEEDS_OPEN;
 }
 
-/* Libraries before 0.20.0 fail over only after three refusals in a row, which keepalives can prevent for ever. After a
- * lost connection they dial their next endpoint. A client whose renewals cannot reach the leader is disconnected
+/* A client may fail over only after several refusals in a row, which keepalives can prevent for ever. After a lost
+ * connection it dials its next endpoint. A client whose renewals cannot reach the leader is disconnected
  * earlier, because it would wait for its writes before it fails over. Each happens only once, so a client with one
  * endpoint can stay. */
 static void disconnect_if_behind(zmq_gateway_t *self, behind_t behind)
