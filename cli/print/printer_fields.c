@@ -223,7 +223,6 @@ static void fields_status(printer_t *self, const endpoint_status_t *items, size_
         print_uint(self, "Leader", status->leader);
         print_bool(self, "IsLearner", status->islearner);
         print_uint(self, "RaftIndex", status->raftindex);
-        print_uint(self, "RaftTerm", status->raftterm);
         print_uint(self, "RaftAppliedIndex", status->raftappliedindex);
         fprintf(self->out, "\"Errors\" : [");
         for (size_t k = 0; k < status->n_errors; k++) {
