@@ -25,6 +25,7 @@ TEST(strings_are_quoted)
         {"\xC2\xA0\xC2\xAD", "\"\\u00a0\\u00ad\""},              /* spaces and format characters */
         {"\xE2\x80\x8B\xEF\xBF\xBD", "\"\\u200b\xEF\xBF\xBD\""}, /* a real U+FFFD stays */
         {"\xF0\x9F\x98\x80\xF4\x8F\xBF\xBF", "\"\xF0\x9F\x98\x80\\U0010ffff\""},
+        {"\xE2\x83\x81", "\"\xE2\x83\x81\""},    /* new in Unicode 17 */
         {"\xED\xA0\x80", "\"\\xed\\xa0\\x80\""}, /* a surrogate is not UTF-8 */
         {"cut \xE4\xB8", "\"cut \\xe4\\xb8\""},
     };

@@ -1,4 +1,4 @@
-/* go_value: what Go 1.26 says to these texts stands in the tables. */
+/* go_value: what Go 1.27 says to these texts stands in the tables. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

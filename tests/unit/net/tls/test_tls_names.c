@@ -1,4 +1,4 @@
-/* tls_names: the table holds the answers of Go 1.26; the random test compares with a model that works on labels. */
+/* tls_names: the table holds the answers of Go 1.27; the random test compares with a model that works on labels. */
 #include "base/buf.h"
 #include "base/prng.h"
 #include "net/tls/tls_names.h"
