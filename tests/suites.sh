@@ -21,7 +21,7 @@ bench_packages=(nghttp2-client wrk nginx-light patroni python3-etcd iptables e2f
 export LDFLAGS=${LDFLAGS:--fuse-ld=lld} # lld links the test programs about four times as fast
 unset PYTHONDONTWRITEBYTECODE # container images often set it, and each test program would compile its modules again
 
-# Go 1.26 builds the reference etcd. Without Go 1.26, the tests use Debian's etcd.
+# Go 1.27 builds the reference etcd. Without Go 1.27, the tests use Debian's etcd.
 need_reference() {
     mkdir -p build
     run_logged "reference etcd" build/reference.log tests/reference/build
@@ -93,7 +93,7 @@ has_failed() { grep -q '^FAILED' "$logs/summary"; }
 # Prints one line for each reason why pytest has skipped tests. Everything that needs Go counts as one reason.
 skipped_tests() {
     sed -n -E '/passed earlier in this round/d; s/^SKIPPED \[([0-9]+)\] [^ ]+ /\1\t/p' "$1" | awk -F '\t' '
-        $2 ~ /Go 1\.26|^go is not installed/ { $2 = "to run them, put Go 1.26 or newer (https://go.dev/dl/) on PATH" }
+        $2 ~ /Go 1\.27|^go is not installed/ { $2 = "to run them, put Go 1.27 or newer (https://go.dev/dl/) on PATH" }
         { counts[$2] += $1 }
         END { for (reason in counts) print "            " counts[reason] " skipped: " reason }' | sort -rn
 }
@@ -346,7 +346,7 @@ cmd_hunt() {
 
 # Only this benchmark needs NATS and ZooKeeper. Debian's package has only ZooKeeper's classes, and starts no service.
 bench_peers() {
-    has go || { echo "./dev bench peers needs Go 1.26 or newer, to build NATS and the load generator." >&2; exit 1; }
+    tests/need_go "building NATS and the load generator" || exit 1
     need "${build_packages[@]}" "${test_packages[@]}" default-jre-headless libzookeeper-java
     mkdir -p build/peers
     build release quorald quoralctl quoralutl pool_load

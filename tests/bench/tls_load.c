@@ -61,7 +61,7 @@ static int64_t now_ns(void)
     return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
 }
 
-/* Creates a context with the key exchange that Go clients use, regardless of this machine's OpenSSL defaults. */
+/* Creates a context that prefers X25519, regardless of this machine's OpenSSL defaults. */
 static tls_context_t *make_context(char **files)
 {
     char *error = NULL;

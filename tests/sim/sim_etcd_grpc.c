@@ -1,5 +1,5 @@
 /* A gRPC client with the round_robin policy, and clientv3's retries on top of it. The retries follow retry.go,
- * retry_interceptor.go, options.go, client.go and lease.go of go.etcd.io/etcd/client/v3 3.7.1. The times for connecting
+ * retry_interceptor.go, options.go, client.go and lease.go of go.etcd.io/etcd/client/v3 3.7.5. The times for connecting
  * are grpc-go's defaults. */
 #include <stdio.h>
 

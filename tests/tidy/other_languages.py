@@ -46,9 +46,7 @@ def go_vet() -> int:
     folders = sorted({os.path.dirname(name) for name in newer_files(".go")
                       if "\npackage main\n" in "\n" + (ROOT / name).read_text(encoding="utf-8")
                       and not name.startswith("tests/kubernetes/")})  # Kubernetes' packages take minutes to compile
-    version = subprocess.run(["go", "env", "GOVERSION"], capture_output=True, text=True, check=True).stdout
-    if [int(part) for part in re.findall(r"\d+", version)[:2]] < [1, 26]:
-        print("needs Go 1.26 or newer")
+    if run(["tests/need_go", "go vet"]) == SKIPPED:
         return SKIPPED
     print(f"{len(folders)} programs", flush=True)
     failures = 0

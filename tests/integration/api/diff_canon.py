@@ -5,7 +5,7 @@ that the server chose (mapped); remaining TTLs, which may be a second apart; the
 a lease's keys, which the API leaves open.
 """
 
-from harness.support import load_messages
+from harness.support import load_messages, without_patch_release
 
 rpc, kv = load_messages()
 
@@ -141,6 +141,7 @@ class Canon:
         self.header(response)
         if response.leader == self.ids[1]:
             response.leader = 1
+        response.version = without_patch_release(response.version)
         for field in ("dbSize", "dbSizeInUse", "raftIndex", "raftAppliedIndex", "raftTerm"):
             setattr(response, field, 1 if getattr(response, field) > 0 else 0)
 

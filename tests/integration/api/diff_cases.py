@@ -703,6 +703,7 @@ def messages_in_unusual_form(c):
             b"\x0a\x86\x80\x00form/a",  # a length in more bytes than needed
             b"\x0a\x06form/a\x18\x81\x80\x80\x80\x80\x80\x80\x80\x80\x00",
             b"\x0a\x06form/a\x38\x02",  # a bool of 2
+            b"\x0a\x05form/\x12\x00",  # an explicit empty range_end, which selects one key
             b"\x0a\x06form/a\x28\x81\x80\x80\x80\x10",  # an enum beyond 32 bits
             b"\x08\x05\x0a\x06form/a",  # the key's number with another wire type
             b"\x0a\x06form/a\x1a\x01x",  # the limit as bytes

@@ -97,6 +97,8 @@ def canonical(value, sort):
         for name, inner in value:
             if name == "TTL" and granted and isinstance(inner, str) and 0 <= granted - int(inner) < 3600:
                 inner = "remaining"
+            if name == "version":
+                inner = support.without_patch_release(inner)
             found.append((name, "own" if name in OWN else canonical(inner, sort and name == "kvs")))
         return found
     if isinstance(value, list):

@@ -35,7 +35,7 @@ def results(new_member):
 
 
 def without_version(printed):
-    return [(step, code, re.sub(r'"version":"3\.[0-9.]+"', "VERSION", out), err) for step, code, out, err in printed]
+    return [(step, code, re.sub(r'"version":"3\.[0-9.x]+"', "VERSION", out), err) for step, code, out, err in printed]
 
 
 @pytest.mark.parametrize("whose", [pytest.param("reference", marks=pytest.mark.smoke),

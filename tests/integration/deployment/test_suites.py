@@ -153,10 +153,10 @@ def test_the_summary_has_one_line_for_all_tests_that_need_go(tmp_path):
     copy(tmp_path, "dev", "tests/suites.sh")
     with open(tmp_path / "tests/suites.sh", "a", encoding="utf-8") as file:
         file.write("cmd_test() { begin_suite test; step work cat report; end_suite; }\n")
-    (tmp_path / "report").write_text("SKIPPED [11] a.py:1: the reference is etcd 3.4; Go 1.26 builds a current one\n"
+    (tmp_path / "report").write_text("SKIPPED [11] a.py:1: the reference is etcd 3.4; Go 1.27 builds a current one\n"
                                      "SKIPPED [1] b.py:2: needs root\nSKIPPED [2] c.py:3: go is not installed\n")
     go, root = (line.strip() for line in run(tmp_path, "./dev", "test").stdout.splitlines() if "skipped" in line)
-    assert go.startswith("13 skipped: to run them, put Go 1.26") and root == "1 skipped: needs root"
+    assert go.startswith("13 skipped: to run them, put Go 1.27") and root == "1 skipped: needs root"
 
 
 def test_check_lints_what_is_not_upstream_yet(tmp_path):

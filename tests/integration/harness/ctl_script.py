@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from harness.support import PATIENCE_S, load_messages
+from harness.support import PATIENCE_S, load_messages, without_patch_release
 
 rpc, _ = load_messages()
 
@@ -258,7 +258,7 @@ class Tool:
             self.values["rev"] = m.group(1)
 
     def mask(self, step, text):
-        text = text.replace(os.path.basename(self.ctl), "etcdctl")
+        text = without_patch_release(text.replace(os.path.basename(self.ctl), "etcdctl"))
         for name, value in self.values.items():
             if name == "rev":
                 continue

@@ -276,7 +276,20 @@ def has_current_reference():
 def need_current_reference():
     """Skips a test whose comparisons do not hold for Debian's etcd, the reference on machines without Go."""
     if not has_current_reference():
-        missing("the reference is etcd %s; Go 1.26 builds a current one" % reference()[0])
+        missing("the reference is etcd %s; Go 1.27 builds a current one" % reference()[0])
+
+
+def without_patch_release(text: str) -> str:
+    """The reference may be a later patch release than Quoral reports. Cluster and storage versions end in 0."""
+    return re.sub(r"\b3\.7\.[1-9]\d*\b", "3.7.x", text)
+
+
+def need_go() -> None:
+    """Skips a test that builds one of the repository's Go modules, unless Go is new enough for them."""
+    done = subprocess.run([os.path.join(ROOT, "tests", "need_go"), "the test"], capture_output=True, text=True,
+                          check=False)
+    if done.returncode:
+        missing(done.stderr.strip())
 
 
 def reference_etcdutl():
@@ -286,7 +299,7 @@ def reference_etcdutl():
     else:
         program = reference_programs()["etcdutl"]
     if not program:
-        missing("the reference has no etcdutl; Go 1.26 builds one")
+        missing("the reference has no etcdutl; Go 1.27 builds one")
     return program
 
 

@@ -74,8 +74,8 @@ def generator():
     environment = dict(os.environ, GOTOOLCHAIN="local", GOFLAGS="-mod=readonly", CGO_ENABLED="0")
     version = shutil.which("go") and subprocess.run(["go", "env", "GOVERSION"], env=environment, capture_output=True,
                                                     text=True, check=False).stdout
-    if not re.match(r"go1\.26\b", version or ""):
-        support.missing("the comparison with crypto/x509 needs Go 1.26, which etcd 3.7.1 is built with")
+    if not re.match(r"go1\.27\b", version or ""):
+        support.missing("the comparison with crypto/x509 needs Go 1.27, whose verdicts the lists describe")
     program = os.path.join(support.scratch("chains"), "chains")
     subprocess.run(["go", "build", "-trimpath", "-buildvcs=false", "-o", program, "./chains"], env=environment,
                    cwd=os.path.join(support.ROOT, "tests", "reference"), check=True)

@@ -41,6 +41,8 @@ def ask(port, method, path):
             body = "etcd_server_has_leader 1" in body
         elif path == "/readyz?verbose":
             body = sorted(body.splitlines())
+        elif path == "/version":
+            body = support.without_patch_release(body)
         return answer.status, [answer.getheader(name) for name in HEADERS], body
     except (http.client.HTTPException, ConnectionError):
         return None

@@ -35,7 +35,7 @@ def launcher(build, new_cluster):
 
 @pytest.fixture(scope="session")
 def go_worker():
-    support.need_programs("go")
+    support.need_go()
     source, program = os.path.join(support.HERE, "programs", "go"), os.path.join(support.scratch("go"), "worker")
     if subprocess.run(["go", "mod", "download"], cwd=source, check=False).returncode != 0:
         support.missing("Go cannot download go-zeromq/zmq4")

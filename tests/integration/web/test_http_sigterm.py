@@ -78,6 +78,7 @@ def curl(server, method, path):
     out = subprocess.run(command + [server.url + path], stdout=subprocess.PIPE, check=True).stdout
     head, _, body = out.partition(b"\r\n\r\n")
     lines = head.decode().split("\r\n")
+    body = support.without_patch_release(body.decode()).encode() if path == "/version" else body
     headers = dict((n.lower(), v.strip()) for n, _, v in (line.partition(":") for line in lines[1:]))
     return (int(lines[0].split()[1]), {h: headers[h] for h in HEADERS if h in headers},
             "\n".join(sorted(body.decode().split("\n"))) if "verbose" in path else body.decode())
@@ -237,7 +238,8 @@ def compare_families(ours, theirs):
 
 def alike(page, name):
     """Without what the members ask of themselves, sooner or later."""
-    return {labels: value for labels, value in page.get(name, {}).items() if '"Cluster' not in labels}
+    return {support.without_patch_release(labels): value
+            for labels, value in page.get(name, {}).items() if '"Cluster' not in labels}
 
 
 def metric_differences(reference, server, before):

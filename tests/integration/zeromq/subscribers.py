@@ -94,7 +94,7 @@ def with_timeout(source, seconds):
 
 
 def build_go(directory, package):
-    support.need_programs("go")
+    support.need_go()
     if subprocess.run(["go", "mod", "download"], cwd=directory, check=False).returncode != 0:
         support.missing("Go cannot download the module for ZeroMQ")
     # With -trimpath, Go reuses the standard library that it compiled for the reference etcd.
