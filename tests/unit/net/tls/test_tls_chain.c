@@ -1,5 +1,6 @@
 /* tls_chain and tls_verify: each exception to OpenSSL's rules, where it ends, and the checks that are never relaxed.
  * tests/integration/security/test_go_chains.py compares with Go. */
+#include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
@@ -7,6 +8,7 @@
 
 #include "base/xalloc.h"
 #include "messages/limits.h"
+#include "net/tls/tls_chain.h"
 #include "net/tls/tls_session.h"
 #include "tests/support/certificates.h"
 #include "tests/support/test.h"
@@ -636,6 +638,33 @@ TEST(the_search_ends_although_many_cas_sign_each_other)
         chain[i] = make(f, (spec_t){.name = "a", .issuer = a, .extensions = IS_CA, .key_of = a});
     }
     expect_as(f, AS_CLIENT, chain, LIST(f->root), "signature check attempts limit reached");
+}
+
+/* OpenSSL reads this parameter, but writes it in a form that it cannot read. So libssl could not send it either. */
+TEST(a_certificate_that_openssl_cannot_copy_is_refused)
+{
+    fixture_t *f = *state;
+    X509 *leaf = issue(f, "root", f->root, NAMES)->x509;
+    const X509_ALGOR *algorithm = NULL;
+    ASN1_STRING *parameter = ASN1_STRING_new();
+    X509_get0_signature(NULL, &algorithm, leaf);
+    assert_true(ASN1_STRING_set(parameter, "\x20\x00", 2));
+    assert_true(X509_ALGOR_set0((X509_ALGOR *)(uintptr_t)algorithm,
+                                OBJ_nid2obj(NID_ecdsa_with_SHA256), V_ASN1_SEQUENCE, parameter));
+    STACK_OF(X509) *sent = sk_X509_new_null();
+    X509_STORE *trusted = X509_STORE_new();
+    tls_chain_prepare(trusted);
+    assert_true(X509_STORE_add_cert(trusted, f->root->x509));
+    X509 *received = X509_dup(leaf);
+    if (received) { /* other versions of OpenSSL may refuse it sooner */
+        sk_X509_push(sent, received);
+        tls_verdict_t verdict = tls_chain_verify(trusted, sent, (tls_chain_cfg_t){0});
+        assert_non_null(verdict.text);
+        free(verdict.text);
+    }
+    ERR_clear_error();
+    sk_X509_pop_free(sent, X509_free);
+    X509_STORE_free(trusted);
 }
 
 TEST(a_chain_that_is_too_large_is_refused_by_name)
