@@ -60,11 +60,16 @@ static block_counts_t count_blocks(slice_t file)
 
 /* ---- certificates ---- */
 
+static bool is_certificate(const pem_scanner_t *block)
+{
+    return pem_scanner_has_label(block, "CERTIFICATE") ||
+           pem_scanner_has_label(block, "X509 CERTIFICATE");
+}
+
 /* Returns NULL if the block holds no certificate, or one that is not meant for use. */
 static X509 *read_certificate(const pem_scanner_t *block, bool is_bundle, pem_skipped_t *skipped)
 {
-    bool is_plain = pem_scanner_has_label(block, "CERTIFICATE") ||
-                    pem_scanner_has_label(block, "X509 CERTIFICATE");
+    bool is_plain = is_certificate(block);
     if (block->damage) {
         skip(skipped, block, block->damage);
         return NULL;
@@ -203,22 +208,29 @@ static EVP_PKEY *parse_private_key(slice_t der)
     return key ? key : parse_pkcs8_v2(der);
 }
 
-/* Moves to the next intact block whose label ends in the words of `label`. "" matches every label. */
-static bool find_block(pem_scanner_t *scanner, const char *label)
+typedef bool (*block_filter_t)(const pem_scanner_t *block);
+
+static bool is_private_key(const pem_scanner_t *block)
+{
+    return pem_scanner_label_ends_in(block, PEM_KEY_LABEL);
+}
+
+/* Moves to the next intact block that is wanted. Without a filter, all are. */
+static bool find_block(pem_scanner_t *scanner, block_filter_t is_wanted)
 {
     while (pem_scanner_next(scanner)) {
-        if (!scanner->damage && (!*label || pem_scanner_label_ends_in(scanner, label))) {
+        if (!scanner->damage && (!is_wanted || is_wanted(scanner))) {
             return true;
         }
     }
     return false;
 }
 
-static EVP_PKEY *find_key(slice_t file, const char *label, EVP_PKEY *(*parse)(slice_t der))
+static EVP_PKEY *find_key(slice_t file, block_filter_t is_wanted, EVP_PKEY *(*parse)(slice_t der))
 {
     pem_scanner_t scanner = {.rest = file};
     EVP_PKEY *key = NULL;
-    while (!key && find_block(&scanner, label)) {
+    while (!key && find_block(&scanner, is_wanted)) {
         key = scanner.der.len ? parse(buf_slice(&scanner.der)) : NULL;
     }
     pem_scanner_deinit(&scanner);
@@ -242,7 +254,7 @@ static char *explain_key_block(const pem_scanner_t *block)
 static char *explain_no_private_key(slice_t file, bool is_for_tls)
 {
     pem_scanner_t scanner = {.rest = file};
-    char *cause = find_block(&scanner, PEM_KEY_LABEL) ? explain_key_block(&scanner) : NULL;
+    char *cause = find_block(&scanner, is_private_key) ? explain_key_block(&scanner) : NULL;
     pem_scanner_deinit(&scanner);
     if (!is_for_tls) {
         return fail("no private key found", cause ? cause : pem_diagnose(file));
@@ -263,13 +275,13 @@ static char *explain_no_private_key(slice_t file, bool is_for_tls)
 
 char *pem_read_private_key(slice_t file, EVP_PKEY **out)
 {
-    *out = find_key(file, PEM_KEY_LABEL, parse_private_key);
+    *out = find_key(file, is_private_key, parse_private_key);
     return *out ? NULL : explain_no_private_key(file, true);
 }
 
 char *pem_read_signing_key(slice_t file, EVP_PKEY **out)
 {
-    *out = find_key(file, "", parse_private_key);
+    *out = find_key(file, NULL, parse_private_key);
     return *out ? NULL : explain_no_private_key(file, false);
 }
 
@@ -286,10 +298,18 @@ static EVP_PKEY *parse_public_key(slice_t der)
     return key ? key : d2i_PublicKey(EVP_PKEY_RSA, NULL, &at, (long)der.len);
 }
 
+static bool is_public_key(const pem_scanner_t *block)
+{
+    return pem_scanner_has_label(block, "PUBLIC KEY") ||
+           pem_scanner_has_label(block, "RSA PUBLIC KEY");
+}
+
+/* The standard labels come first, because an operator may have retired a key by renaming its label. */
 char *pem_read_public_key(slice_t file, EVP_PKEY **out)
 {
-    *out = find_key(file, "PUBLIC KEY", parse_public_key);
-    *out = *out ? *out : find_key(file, "", parse_public_key);
+    *out = find_key(file, is_public_key, parse_public_key);
+    *out = *out ? *out : find_key(file, is_certificate, parse_public_key);
+    *out = *out ? *out : find_key(file, NULL, parse_public_key);
     return *out ? NULL : fail("no public key found", pem_diagnose(file));
 }
 
@@ -340,6 +360,8 @@ char *pem_read_crls(slice_t file, STACK_OF(X509_CRL) * *out)
     while (pem_scanner_next(&scanner)) {
         if (scanner.damage) {
             skip(&skipped, &scanner, scanner.damage);
+        } else if (scanner.has_unread_text) {
+            skip(&skipped, &scanner, "also contains text that is not base64");
         } else if (pem_scanner_has_label(&scanner, "X509 CRL") &&
                    (scanner.der.len == 0 || add_crls(*out, buf_slice(&scanner.der)).len > 0)) {
             skip(&skipped, &scanner, "does not contain a valid revocation list");

@@ -120,11 +120,9 @@ static const char *describe_base64(slice_t file)
                      "with `base64 -d`"
                : describe_der(buf_slice(&decoded)) ? "base64 without the BEGIN and END lines of PEM"
                                                    : NULL;
-        explicit_bzero(decoded.data, decoded.len);
     }
-    explicit_bzero(digits.data, digits.len);
-    buf_deinit(&decoded);
-    buf_deinit(&digits);
+    buf_wipe(&decoded);
+    buf_wipe(&digits);
     return text;
 }
 

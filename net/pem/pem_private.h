@@ -19,6 +19,8 @@ typedef struct {
     buf_t der;          /* its decoded content */
     const char *damage; /* NULL, or why it cannot be decoded: "has no END line" */
     bool lacks_begin;   /* the block is an END line without a valid BEGIN line */
+    /* `der` was decoded from a part of the block. The rest may be a second block that has lost its BEGIN line. */
+    bool has_unread_text;
 } pem_scanner_t;
 
 /* Moves to the next block. Returns false at the end of the file. */

@@ -37,14 +37,6 @@ static bool starts_block(slice_t text)
     return slice_starts_with(text, slice_str(PEM_BEGIN));
 }
 
-static void erase(buf_t *bytes)
-{
-    if (bytes->data) {
-        explicit_bzero(bytes->data, bytes->capacity);
-    }
-    buf_deinit(bytes);
-}
-
 static bool decode_base64(slice_t body, buf_t *out)
 {
     buf_t digits = {0};
@@ -57,17 +49,18 @@ static bool decode_base64(slice_t body, buf_t *out)
             }
         }
     }
-    erase(out);
+    buf_wipe(out);
     bool is_valid = base64_decode(buf_slice(&digits), out) == 0;
-    erase(&digits);
+    buf_wipe(&digits);
     return is_valid;
 }
 
 /* Decodes a body with other text in it: any header before an empty line, or anything after a hyphen. The result counts
  * only if it is a whole ASN.1 sequence, so that a truncated block remains damage. */
-static bool salvage(slice_t body, buf_t *out)
+static bool salvage(pem_scanner_t *self, slice_t body)
 {
     enum { ASN1_ERROR = 0x80 };
+    buf_t *out = &self->der;
     bool is_whole = false;
     for (int attempt = 0; attempt < 2 && !is_whole; attempt++) {
         slice_t rest = body;
@@ -79,6 +72,7 @@ static bool salvage(slice_t body, buf_t *out)
             int flags = ASN1_get_object(&at, &len, &tag, &tag_class, (long)out->len);
             is_whole = !(flags & ASN1_ERROR) && tag == V_ASN1_SEQUENCE;
         }
+        self->has_unread_text = attempt > 0 || rest.len > 0;
         while (take_line(&body).len > 0) {
         }
     }
@@ -111,8 +105,8 @@ static const char *decode(pem_scanner_t *self, slice_t end)
     }
     self->label = slice(begin.data, begin.len - strlen(DASHES));
     if (!end.data) { /* at the end of the file, more blocks may be missing too */
-        return self->rest.len > 0 && salvage(body, &self->der) ? NULL
-                                                               : "has no END line: it is truncated";
+        return self->rest.len > 0 && salvage(self, body) ? NULL
+                                                         : "has no END line: it is truncated";
     }
     if (!slice_equal(slice_skip(end, strlen(PEM_END)), begin)) {
         return pem_contains(end, PEM_BEGIN) ? "has no line break between its END line and the next "
@@ -123,7 +117,7 @@ static const char *decode(pem_scanner_t *self, slice_t end)
     for (slice_t next = body; pem_contains(take_line(&next), ":");) {
         digits = next; /* a header */
     }
-    if (decode_base64(digits, &self->der) || salvage(body, &self->der)) {
+    if (decode_base64(digits, &self->der) || salvage(self, body)) {
         return NULL;
     }
     return pem_contains(body, PEM_BEGIN) ? "has another BEGIN line inside it"
@@ -158,8 +152,9 @@ static bool skip_text(pem_scanner_t *self)
 
 bool pem_scanner_next(pem_scanner_t *self)
 {
-    erase(&self->der);
+    buf_wipe(&self->der);
     self->label = (slice_t){0};
+    self->has_unread_text = false;
     self->lacks_begin = skip_text(self);
     if (self->lacks_begin) {
         self->damage = "has no valid BEGIN line";
@@ -197,5 +192,5 @@ bool pem_scanner_label_ends_in(const pem_scanner_t *self, const char *words)
 
 void pem_scanner_deinit(pem_scanner_t *self)
 {
-    erase(&self->der);
+    buf_wipe(&self->der);
 }

@@ -265,6 +265,21 @@ TEST(the_first_usable_key_is_read_and_a_public_key_precedes_a_certificate)
     free(public_key);
 }
 
+TEST(a_public_key_with_another_label_yields_to_one_with_a_standard_label)
+{
+    fixture_t *f = *state;
+    unsigned char *der = NULL;
+    (void)wrap(f, "OLD PUBLIC KEY", i2d_PUBKEY(f->two.pkey, &der), &der);
+    char *old = buf_take_text(&f->file);
+    (void)wrap(f, "PUBLIC KEY", i2d_PUBKEY(f->key, &der), &der);
+    char *current = buf_take_text(&f->file);
+    expect_key(pem_read_public_key, join(f, old, current, ""), f->key);
+    expect_key(pem_read_public_key, join(f, old, f->one.certificate, ""), f->key);
+    expect_key(pem_read_public_key, slice_str(old), f->two.pkey);
+    free(current);
+    free(old);
+}
+
 TEST(a_ca_that_was_disabled_by_renaming_its_label_is_not_trusted)
 {
     fixture_t *f = *state;
@@ -434,7 +449,26 @@ TEST(no_truncation_or_lost_byte_silently_drops_a_revocation_list)
     }
     assert_int_equal(count_crls(join(f, list, "--- another CA ---\n", list)), 2);
     assert_int_equal(count_crls(slice(list, len + 1)), 1);
-    assert_int_equal(count_crls(replace(f, list, "-\nM", "-\nNote: two\n lines.\n\nM")), 1);
+    assert_int_equal(count_crls(replace(f, list, "-\nM", "-\nNote: a header\n\nM")), 1);
+    free(list);
+}
+
+/* As `cat` leaves them if the first file was cut short. */
+TEST(no_loss_between_two_revocation_lists_silently_drops_one)
+{
+    fixture_t *f = *state;
+    char *list = identity_revoke(&f->one, &f->two);
+    int body_end = (int)(strstr(list, "\n-----END") - list);
+    for (int kept = body_end; kept <= (int)strlen(list); kept++) {
+        for (size_t lost = 0; lost <= strcspn(list, "\n") + 1; lost++) {
+            buf_clear(&f->file);
+            buf_printf(&f->file, "%.*s%s", kept, list, list + lost);
+            assert_int_not_equal(count_crls(buf_slice(&f->file)), 1);
+        }
+    }
+    (void)replace(f, list, "-----END X509 CRL-----\n", "");
+    buf_text(&f->file, list);
+    assert_int_equal(count_crls(buf_slice(&f->file)), 2);
     free(list);
 }
 
