@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
 #include "net/http/http_target.h"
@@ -45,30 +46,25 @@ static bool decode_ipv6(char *text)
 /* Sets the host and the authority, and the port if `text` has one. */
 static const char *parse_authority(slice_t text, http_probe_target_t *self)
 {
-    if (text.len == 0 || text.data[0] == ':') {
-        return text.len > 1 && text.data[1] == ':' ? "an IPv6 address needs brackets"
-                                                   : "the host is missing";
+    host_port_t parts = host_port_parse(text);
+    if (parts.host.len == 0 && !parts.has_brackets) {
+        return "the host is missing";
     }
     self->authority = xstrndup(text.data, text.len);
-    bool is_ipv6 = text.data[0] == '[';
-    char *host = self->authority + is_ipv6;
-    char *end = host + strcspn(host, is_ipv6 ? "]" : ":");
-    self->host = xstrndup(host, (size_t)(end - host));
-    if (is_ipv6 ? *end != ']' || !decode_ipv6(self->host) : !is_name(self->host)) {
-        return "the host is not a name or an IP address";
-    }
-    const char *rest = end + is_ipv6;
-    uint64_t port = self->port;
-    if (!is_ipv6 && *rest && strchr(rest + 1, ':')) {
+    self->host = xstrndup(parts.host.data, parts.host.len);
+    if (text.data[0] != '[' && strchr(self->host, ':')) {
         return "an IPv6 address needs brackets";
     }
-    if (*rest &&
-        (*rest != ':' || !http_length(slice_str(rest + 1), &port) || !port || port > UINT16_MAX)) {
+    if (parts.has_brackets ? !decode_ipv6(self->host) : !is_name(self->host)) {
+        return "the host is not a name or an IP address";
+    }
+    if (parts.has_port && parts.port_number == 0) {
         return "the port is not a number from 1 to 65535";
     }
-    self->port = (uint16_t)port;
-    char *zone = strchr(host, '%');
+    self->port = parts.has_port ? parts.port_number : self->port;
+    char *zone = strchr(self->authority, '%');
     if (zone) { /* it has a meaning only on this machine */
+        const char *end = zone + strcspn(zone, "]");
         memmove(zone, end, strlen(end) + 1);
     }
     return NULL;

@@ -41,7 +41,7 @@ TEST(urls_are_parsed_or_rejected_with_a_reason)
         {"http://a\r\nb/", "the host is not a name or an IP address"},
         {"http://[::1/", "the host is not a name or an IP address"},
         {"http://[a]/", "the host is not a name or an IP address"},
-        {"http://[::1]x/", "the port is not a number from 1 to 65535"},
+        {"http://[::1]x/", "the host is not a name or an IP address"},
         {"http://a:0/", "the port is not a number from 1 to 65535"},
         {"http://a:65536/", "the port is not a number from 1 to 65535"},
         {"http://fd00::1:80/", "an IPv6 address needs brackets"},
