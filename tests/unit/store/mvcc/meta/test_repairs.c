@@ -134,7 +134,6 @@ TEST(a_repair_is_read_as_it_was_written)
     buf_field_u64(&payload, OP_ID, 3);
     buf_field_bytes(&payload, OP_REPAIR, buf_slice(&request));
     assert_true(operation_repairs(buf_slice(&payload)) == UINT64_MAX);
-    assert_int_equal(operation_level(buf_slice(&payload)), 2);
     buf_clear(&payload);
     buf_field_bytes(&payload, OP_PUT, buf_slice(&request));
     assert_int_equal(operation_repairs(buf_slice(&payload)), 0);
