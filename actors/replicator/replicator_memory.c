@@ -4,7 +4,7 @@
 #include "base/memory/memory_shares.h"
 
 /* A budget of 0 is unknown, and limits nothing. */
-static uint64_t smaller(uint64_t a, uint64_t b)
+static uint64_t tighter(uint64_t a, uint64_t b)
 {
     return a == 0 || (b != 0 && b < a) ? b : a;
 }
@@ -16,12 +16,12 @@ size_t replicator_own_share(const replicator_t *self)
 
 size_t replicator_cluster_share(const replicator_t *self)
 {
-    return smaller(self->smallest_budget / SHARE_LOG, replicator_own_share(self));
+    return tighter(self->smallest_budget / SHARE_LOG, replicator_own_share(self));
 }
 
 size_t replicator_follower_share(const progress_t *follower)
 {
-    return smaller(follower->budgets.own_bytes / SHARE_LOG, SIZE_MAX);
+    return tighter(follower->budgets.own_bytes / SHARE_LOG, SIZE_MAX);
 }
 
 size_t replicator_cache_share(const replicator_t *self)
@@ -33,7 +33,7 @@ size_t replicator_cache_share(const replicator_t *self)
 
 peer_budgets_t replicator_budgets(const replicator_t *self)
 {
-    uint64_t own = self->cfg.memory ? smaller(self->cfg.memory->limit, LIMIT_PEER_NUMBER - 1) : 0;
+    uint64_t own = self->cfg.memory ? tighter(self->cfg.memory->limit, LIMIT_PEER_NUMBER - 1) : 0;
     return (peer_budgets_t){.own_bytes = own, .smallest_bytes = self->smallest_budget};
 }
 
@@ -55,15 +55,15 @@ void replicator_apply_budgets(replicator_t *self)
     bool is_complete = true;
     for (size_t i = 0; i < self->follower_count; i++) {
         progress_t *follower = &self->followers[i];
-        remembered = smaller(remembered, follower->budgets.smallest_bytes);
+        remembered = tighter(remembered, follower->budgets.smallest_bytes);
         if (follower->may_vote) {
-            smallest = smaller(smallest, follower->budgets.own_bytes);
+            smallest = tighter(smallest, follower->budgets.own_bytes);
             is_complete &= follower->was_heard;
         }
         /* Each follower gets its own copy of an entry, which libzmq holds until it is sent. */
-        uint64_t window = smaller(smaller(own, follower->budgets.own_bytes) / SHARE_FOLLOWER_WINDOW,
+        uint64_t window = tighter(tighter(own, follower->budgets.own_bytes) / SHARE_FOLLOWER_WINDOW,
                                   own / SHARE_FOLLOWER_WINDOWS / self->follower_count);
-        follower->window_bytes_max = smaller(window, LIMIT_PEER_INFLIGHT_BYTES);
+        follower->window_bytes_max = tighter(window, LIMIT_PEER_INFLIGHT_BYTES);
     }
-    replicator_set_smallest_budget(self, is_complete ? smallest : smaller(smallest, remembered));
+    replicator_set_smallest_budget(self, is_complete ? smallest : tighter(smallest, remembered));
 }

@@ -38,35 +38,18 @@ static char *trim(char *text)
     return text;
 }
 
-/* This function and the next two overwrite separators in `text`, and return NULL or what is wrong with the entry. */
-static const char *parse_port(const char *text, founder_entry_t *entry)
-{
-    enum { DIGITS_MAX = 5, PORT_MAX = 65535 };
-    size_t digits = strspn(text, "0123456789");
-    entry->port = digits <= DIGITS_MAX && text[digits] == '\0' ? strtoul(text, NULL, 10) : 0;
-    return entry->port > 0 && entry->port <= PORT_MAX ? NULL : "the port must be from 1 to 65535";
-}
-
+/* This function and the next overwrite separators in `text`, and return NULL or what is wrong with the entry. */
 static const char *parse_address(char *text, founder_entry_t *entry)
 {
-    char *colon = NULL; /* before the port */
-    entry->host = text;
-    if (*text == '[') {
-        char *end = strchr(text, ']');
-        if (!end || (end[1] != '\0' && end[1] != ':')) {
-            return "expected [IPV6] or [IPV6]:PORT";
-        }
-        *end = '\0';
-        entry->host = text + 1;
-        colon = end[1] ? end + 1 : NULL;
-        if (!strchr(entry->host, ':') || !is_address(entry->host)) {
-            return "the brackets must contain an IPv6 address";
-        }
-    } else if (!is_address(text)) {
-        colon = strchr(text, ':');
+    host_port_t parts = host_port_parse(slice_str(text));
+    if (*text == '[' && !parts.has_brackets) {
+        return "expected [IPV6] or [IPV6]:PORT";
     }
-    if (colon) {
-        *colon = '\0';
+    text += parts.has_brackets;
+    text[parts.host.len] = '\0';
+    entry->host = text;
+    if (parts.has_brackets && (!strchr(entry->host, ':') || !is_address(entry->host))) {
+        return "the brackets must contain an IPv6 address";
     }
     bool is_numeric = entry->host[strspn(entry->host, "0123456789.")] == '\0';
     if (!is_address(entry->host) && (is_numeric || !hosts_is_name(entry->host))) {
@@ -75,7 +58,8 @@ static const char *parse_address(char *text, founder_entry_t *entry)
     if (url_host_is_any(entry->host)) {
         return "other members cannot connect to a wildcard address";
     }
-    return colon ? parse_port(colon + 1, entry) : NULL;
+    entry->port = parts.has_port ? parts.port_number : entry->port;
+    return parts.has_port && entry->port == 0 ? "the port must be from 1 to 65535" : NULL;
 }
 
 static const char *parse_entry(char *text, founder_entry_t *entry)

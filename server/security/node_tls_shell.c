@@ -89,8 +89,7 @@ static char *make_pair(const tls_endpoint_t *endpoint, log_t *log, const char *c
         warn_of(log, text, certificate_path);
         free(text);
     }
-    explicit_bzero(key.data, key.len);
-    buf_deinit(&key);
+    buf_wipe(&key);
     buf_deinit(&certificate);
     free(hosts);
     return error;

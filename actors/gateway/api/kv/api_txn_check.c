@@ -1,6 +1,7 @@
 /* Validation of transactions, as etcd does it before anything is proposed.
  * The functions call themselves for nested transactions: their depth was bounded by decoding. */
 #include "actors/gateway/api/kv/api_txn.h"
+#include "base/min_max.h"
 
 typedef Etcdserverpb__RequestOp op_t;
 
@@ -40,14 +41,9 @@ static api_error_t check_op(const op_t *op, size_t max_ops)
     }
 }
 
-static size_t max_size(size_t a, size_t b)
-{
-    return a > b ? a : b;
-}
-
 api_error_t api_check_txn(const Etcdserverpb__TxnRequest *txn, size_t max_ops)
 {
-    size_t ops = max_size(txn->n_compare, max_size(txn->n_success, txn->n_failure));
+    size_t ops = larger(txn->n_compare, larger(txn->n_success, txn->n_failure));
     if (ops > max_ops) {
         return API_TOO_MANY_OPS;
     }
