@@ -1,5 +1,5 @@
-// Pins the libraries of other frameworks. Keep the modules that ../go.mod also has at the same versions, because Go then
-// reuses the packages that it has compiled for the reference etcd.
+// Pins the libraries of other frameworks. Keep the modules that ../go.mod also has at the same versions, except gRPC,
+// because Go then reuses the packages that it has compiled for the reference etcd.
 module quoral.invalid/frameworks
 
 go 1.27
