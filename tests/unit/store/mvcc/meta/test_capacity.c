@@ -218,6 +218,24 @@ TEST(leases_without_keys_count)
     rig_free(rig);
 }
 
+TEST(records_from_before_the_first_feature_level_count)
+{
+    enum { KEYS = 6, VALUE_BYTES = 900000 };
+    char *error = NULL;
+    rig_t rig = {.store = shared_new(kv_memory_new(), close_store)};
+    assert_int_equal(mvcc_new(&rig.mvcc, kv_of(&rig), &error), 0);
+    for (int i = 0; i < KEYS; i++) {
+        put(&rig, (char[]){(char)('a' + i), '\0'}, VALUE_BYTES);
+    }
+    mvcc_entry_begin(rig.mvcc, ++rig.index, 1, 0);
+    mvcc_raise_level(rig.mvcc, LEVEL_FLOOR);
+    assert_int_equal(capacity_enable_default_quota(rig.mvcc), 0);
+    commit(&rig);
+    assert_true(used(&rig) >= (uint64_t)KEYS * VALUE_BYTES);
+    mvcc_destroy(&rig.mvcc);
+    shared_unref(&rig.store);
+}
+
 /* ---- the alarm ---- */
 
 TEST(a_store_at_its_quota_raises_the_alarm_with_a_reason)
