@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/xalloc.h"
@@ -140,6 +141,13 @@ static int run_save(cli_t *cli, const strings_t *args)
         return cli_fail(
             cli, EXIT_BAD_ARGS,
             "cannot write a snapshot to a terminal; redirect the output or give a file name");
+    }
+    /* The rename would replace a pipe, a device or a link such as /dev/stdout, instead of writing to it. */
+    struct stat target;
+    if (!to_output && lstat(args->items[0], &target) == 0 && !S_ISREG(target.st_mode)) {
+        return cli_fail(cli, EXIT_BAD_ARGS,
+                        "%s is not a regular file; name the file itself, or - for standard output",
+                        args->items[0]);
     }
     int code = cli_connect(cli);
     if (code != EXIT_DONE) {

@@ -53,6 +53,20 @@ def test_quoralctl_saves_the_same_file_as_etcdctl(build, member, directory, seed
     support.check(path.read_bytes() == content == piped.stdout, "snapshots of one revision differ")
 
 
+def test_only_a_regular_file_is_replaced(ctl, directory):
+    old, link, output, pipe = (Path(directory, name) for name in ("old.db", "link", "output", "pipe"))
+    old.write_text("earlier")
+    link.symlink_to(old)
+    output.symlink_to("/proc/self/fd/1")
+    os.mkfifo(pipe)
+    for path in link, output, pipe:
+        done = ctl.run("snapshot", "save", str(path))
+        assert done.returncode != 0 and "is not a regular file" in done.stderr
+    assert link.is_symlink() and output.is_symlink() and pipe.is_fifo() and old.read_text() == "earlier"
+    ctl("snapshot", "save", str(old))
+    assert old.read_bytes() != b"earlier"
+
+
 def test_member_without_a_leader_is_saved_with_a_warning(build, new_cluster, directory):
     cluster, path = new_cluster(size=2), os.path.join(directory, "quoral.db")
     survivor, lost = cluster.members
