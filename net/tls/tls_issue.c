@@ -10,6 +10,7 @@
 #include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "net/pem/pem.h"
+#include "net/tls/tls_names.h"
 
 /* Server certificates are backdated by BACKDATE_S, so that they are valid on machines whose clocks are behind. */
 enum { SERIAL_BYTES = 16, YEAR_DAYS = 365, BACKDATE_S = 3600, REQUEST_BYTES_MAX = 4096 };
@@ -41,10 +42,13 @@ static void add_extension(X509 *certificate, X509 *issuer, int id, const char *v
 static void add_host(GENERAL_NAMES *names, const char *host)
 {
     GENERAL_NAME *name = GENERAL_NAME_new();
-    uint8_t address[sizeof(struct in6_addr)];
-    int len = inet_pton(AF_INET, host, address) == 1    ? (int)sizeof(struct in_addr)
-              : inet_pton(AF_INET6, host, address) == 1 ? (int)sizeof(struct in6_addr)
-                                                        : 0;
+    struct in6_addr ip;
+    bool is_address = tls_name_parse_ip(slice_str(host), ip.s6_addr);
+    /* Go 1.27 refuses the whole certificate if it lists an IPv4 address in its IPv4-mapped form. */
+    int len = !is_address                 ? 0
+              : IN6_IS_ADDR_V4MAPPED(&ip) ? (int)sizeof(struct in_addr)
+                                          : (int)sizeof ip;
+    const uint8_t *address = ip.s6_addr + sizeof ip - len;
     ASN1_STRING *value = len ? ASN1_OCTET_STRING_new() : ASN1_IA5STRING_new();
     must_succeed(name && value);
     must_succeed(ASN1_STRING_set(value, len ? (const void *)address : host, len ? len : -1));

@@ -98,3 +98,20 @@ TEST(a_truncated_request_or_an_invalid_name_is_refused)
     buf_deinit(&certificate);
     tls_ca_destroy(&ca);
 }
+
+TEST(a_mapped_address_is_listed_as_ipv4)
+{
+    buf_t certificate = {0};
+    buf_t key = {0};
+    STACK_OF(X509) *chain = NULL;
+    tls_self_signed("::ffff:10.0.0.1,10.0.0.2,::1", 1, &certificate, &key);
+    assert_null(pem_read_chain(buf_slice(&certificate), &chain, NULL));
+    X509 *leaf = sk_X509_value(chain, 0);
+    assert_int_equal(X509_check_ip_asc(leaf, "::ffff:10.0.0.1", 0), 0);
+    assert_int_equal(X509_check_ip_asc(leaf, "10.0.0.1", 0), 1);
+    assert_int_equal(X509_check_ip_asc(leaf, "10.0.0.2", 0), 1);
+    assert_int_equal(X509_check_ip_asc(leaf, "::1", 0), 1);
+    pem_certificates_destroy(&chain);
+    buf_deinit(&certificate);
+    buf_deinit(&key);
+}
