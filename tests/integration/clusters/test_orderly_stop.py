@@ -95,7 +95,7 @@ def test_other_clients_survive_restarts(clients, endpoint_count, tmp_path):
     with open(tmp_path / "watch", "w") as output:
         support.spawn(quoralctl(members, endpoints, "watch", "--rev=1", "job/holder"), stdout=output)
     errors = restart(members, writers, 24)
-    assert not errors.keys() & {"C", "Python"}
+    assert not errors.keys() & {language + label for language in ("C", "Python") for label in ("", "-" + old.name)}
     assert waiter.poll() is None
     members.insist(members.all[0], "del", "job/holder")
     assert waiter.wait(support.PATIENCE_S) == 0
