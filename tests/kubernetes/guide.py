@@ -221,10 +221,10 @@ def refused_upgrades(store, _):
     upgrade, details, *_ = guide("Upgrade")
     events, log = details.splitlines()
     before = store.identity()
-    assert "pull-image failed: DeadlineExceeded" in store.run(upgrade.replace("VERSION", "mistyped"), fails=True)
+    assert "pull-image not ready. status: Failed" in store.run(upgrade.replace("VERSION", "mistyped"), fails=True)
     assert f'Failed to pull image "{IMAGE}mistyped"' in store.read(events)
     output = store.run(UPGRADE + "settings.QUORAL_ELECTION_TIMEOUT=soon", fails=True)
-    assert "check-config failed: BackoffLimitExceeded" in output
+    assert "check-config not ready. status: Failed" in output
     assert all("for QUORAL_ELECTION_TIMEOUT" in text for text in (output, store.run(log)))
     assert store.identity() == before
 

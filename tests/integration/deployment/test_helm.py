@@ -304,7 +304,8 @@ def test_notes_of_an_upgrade_say_how_to_roll_back(helm, apiserver):
 
 def test_notes_warn_that_the_global_storage_class_is_ignored(helm, apiserver):
     def notes(values):
-        return helm("install", "quoral", CHART, IMAGE, "--dry-run", "--set=" + values, *SERVER).split("NOTES:")[1]
+        printed = helm("install", "quoral", CHART, IMAGE, "--dry-run=client", "--set=" + values, *SERVER)
+        return printed.split("NOTES:")[1]
 
     assert "set storage.className" in notes("global.storageClass=fast")
     assert "WARNING" not in notes("global.storageClass=fast,storage.className=fast") + notes("replicas=3")

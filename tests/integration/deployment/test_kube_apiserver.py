@@ -29,7 +29,7 @@ localAPIEndpoint: {advertiseAddress: %(address)s}
 ---
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
-kubernetesVersion: v1.37.2
+kubernetesVersion: v1.37.3
 controlPlaneEndpoint: %(address)s:6443
 etcd: {local: {imageRepository: registry.example, imageTag: 3.7.1}}
 """
