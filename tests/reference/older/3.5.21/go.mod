@@ -1,7 +1,7 @@
 // Pins etcd 3.5.21 and its dependencies for ../build.
 module quoral.invalid/older
 
-go 1.26
+go 1.27
 
 tool (
 	go.etcd.io/etcd/etcdutl/v3
