@@ -69,7 +69,10 @@ def test_old_and_new_quoralctl_print_the_same_with_both_servers(build, new_membe
     def results(client, server):
         member = new_member(binary=server.server)
         tool = ctl_script.Tool(client.ctl, member.target, True)
-        return ctl_script.known([(command, *tool.run_step(command, stdin)) for command, stdin in commands])
+        steps = ctl_script.known([(command, *tool.run_step(command, stdin)) for command, stdin in commands])
+        # An intended difference: `endpoint status -w fields` follows etcdctl, which has dropped its second RaftTerm.
+        return [(command, code, output.replace('"RaftIndex":N\n"RaftTerm":N\n', '"RaftIndex":N\n'), errors)
+                for command, code, output, errors in steps]
 
     expected = results(version, version)
     assert results(version, build) == expected, "old quoralctl, new server"
