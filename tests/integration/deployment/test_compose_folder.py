@@ -234,7 +234,9 @@ def test_restore_returns_all_members_to_a_backup(folder):
     elsewhere = os.path.dirname(folder.path)  # file names are relative to the caller's directory
     folder.manage("backup", "now.db", cwd=elsewhere)
     client.put(b"after", b"1")
-    wait_until("a member has made a scheduled backup", lambda: "-20" in folder.manage("backups"))
+    # Members that have started without data look again after five minutes.
+    wait_until("a member has made a scheduled backup", lambda: "-20" in folder.manage("backups"),
+               seconds=300 + support.PATIENCE_S)
     folder.manage("restore", "now.db", cwd=elsewhere)
     folder.wait_until_healthy()
     assert (client.get(b"before"), client.get(b"after")) == (b"1", None)
