@@ -29,10 +29,13 @@ static void enter(bridge_exchange_t *self, bridge_exchange_phase_t phase, uint64
     self->due_us = due_us;
 }
 
+/* A head alone is no answer, because frameworks send a stream's head before they run its generator. */
 static void finish(bridge_exchange_t *self, bridge_outcome_t outcome)
 {
     if (self->is_canceled && outcome != BRIDGE_OUTCOME_REPLIED && outcome != BRIDGE_OUTCOME_LATE) {
-        bool is_unanswered = outcome == BRIDGE_OUTCOME_LOST && !self->reply.has_head;
+        const bridge_message_t *reply = &self->reply;
+        bool is_unanswered = reply->has_head ? reply->body.len + reply->taken_bytes == 0
+                                             : outcome == BRIDGE_OUTCOME_LOST;
         outcome = is_unanswered ? BRIDGE_OUTCOME_UNANSWERED : BRIDGE_OUTCOME_CANCELED;
     }
     self->outcome = outcome;

@@ -58,7 +58,7 @@ typedef enum {
     BRIDGE_OUTCOME_LOST,
     BRIDGE_OUTCOME_LATE, /* `why` has the advice */
     BRIDGE_OUTCOME_CANCELED,
-    /* The program has closed a canceled job's connection without a response, and may still be running the job. */
+    /* A canceled job's connection has ended before any of its response's body, and the program may still be running it. */
     BRIDGE_OUTCOME_UNANSWERED,
 } bridge_outcome_t;
 

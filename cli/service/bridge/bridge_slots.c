@@ -271,7 +271,7 @@ static void begin_phase(bridge_slots_t *self, job_slot_t *slot)
         break;
     case BRIDGE_EXCHANGE_GREETING: (void)bridge_link_send(&slot->link); break;
     case BRIDGE_EXCHANGE_RUNNING: send_request(self, slot); break;
-    case BRIDGE_EXCHANGE_STREAMING: bridge_unanswered_clear(&self->unanswered); break;
+    case BRIDGE_EXCHANGE_STREAMING: break; /* continue_stream follows each step */
     case BRIDGE_EXCHANGE_OVERTIME:
         if (!self->program->is_zeromq) { /* libzmq would only drop the connection */
             bridge_link_half_close(&slot->link);
@@ -294,6 +294,9 @@ static void follow_deadline(job_slot_t *slot)
 
 static void continue_stream(bridge_slots_t *self, job_slot_t *slot)
 {
+    if (slot->job.exchange.reply.body.len > 0) {
+        bridge_unanswered_clear(&self->unanswered);
+    }
     if (bridge_job_send_piece(&slot->job, self->jobs)) {
         follow_deadline(slot);
         send_output(self, slot);

@@ -1,9 +1,9 @@
-/* bridge_unanswered: the canceled jobs whose connections the program has closed without a response. Pure; embedded in
- * its owner.
+/* bridge_unanswered: the canceled jobs whose connections have ended without an answer. Pure; embedded in its owner.
  *
- * Node does that at once, although its handler continues. Such a job frees its place, or one cancellation could block a
- * healthy program. But it still becomes overdue unless the program answers another request first, or a hung program
- * whose callers all give up would look healthy. */
+ * Node closes a half-closed connection at once, although its handler continues, and a canceled stream always loses its
+ * connection. Such a job frees its place, or one cancellation could block a healthy program. But it still becomes
+ * overdue unless the program answers another request first, or a hung program whose callers all give up would look
+ * healthy. */
 #pragma once
 
 #include "client/native/workers/client_failing.h"
@@ -15,7 +15,7 @@ typedef struct {
 } bridge_unanswered_t;
 
 void bridge_unanswered_add(bridge_unanswered_t *self, uint64_t overdue_us);
-/* Call it when the program answers a request. */
+/* Call it when the program completes a response, or sends data in a stream. */
 void bridge_unanswered_clear(bridge_unanswered_t *self);
 /* Returns when the next job becomes overdue, or DEADLINE_NONE. */
 uint64_t bridge_unanswered_due_us(const bridge_unanswered_t *self);

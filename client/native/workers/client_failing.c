@@ -30,6 +30,12 @@ bool client_failing_note(client_failing_t *self, quoral_code_t code, uint64_t no
     return was_failing != is_failing(self, 0);
 }
 
+bool client_failing_note_stream(client_failing_t *self, uint64_t now_us)
+{
+    return now_us > self->fault_us + CLIENT_FAILING_MEMORY_US &&
+           client_failing_note(self, QUORAL_OK, now_us);
+}
+
 bool client_failing_step(client_failing_t *self, uint64_t now_us, uint64_t *deadline_us)
 {
     bool is_outdated = self->is_reported != is_failing(self, self->overdue);

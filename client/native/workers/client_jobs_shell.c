@@ -337,6 +337,8 @@ static void count(client_jobs_t *self, quoral_answer_t *job, const client_serve_
     if (!end.is_canceled) {
         client_worker_note_result(self->worker, end.is_fault ? QUORAL_UNKNOWN : outcome->counts_as,
                                   now_us);
+    } else if (outcome->has_data) {
+        client_worker_note_stream(self->worker, now_us);
     }
 }
 

@@ -439,6 +439,7 @@ static void judge(const client_serve_job_t *job, client_serve_outcome_t *outcome
                                                                 .deadline_us = job->deadline_us},
                                           now_us);
     outcome->is_canceled = job->stopped != QUORAL_OK && !is_overdue;
+    outcome->has_data = job->has_data;
     outcome->is_fault =
         is_overdue || (!outcome->is_canceled && client_pool_code_is_fault(outcome->counts_as));
 }

@@ -49,6 +49,7 @@ typedef struct client_serve_job {
     bool takes_pieces;
     bool is_stream;   /* its handler has tried to send a piece */
     bool has_begun;   /* it has sent one */
+    bool has_data;    /* one that is not empty, as that of an HTTP response's head may be */
     bool is_answered; /* a drain has ended its stream */
     uint64_t begun_us;
     int64_t credit;
@@ -123,6 +124,7 @@ typedef struct {
     const char *text; /* the error message, if it has replaced the fields above */
     bool is_canceled; /* the job counts neither as a success nor as a failure */
     bool is_fault;    /* it counts against the worker */
+    bool has_data;    /* it is a stream, and has sent some */
 } client_serve_outcome_t;
 
 /* Ends a started job. Returns true if it has sent the reply's envelope. The owner must then send the body, which is the

@@ -97,6 +97,7 @@ bool client_serve_send_piece(client_serve_t *self, client_serve_job_t *job, size
         TAILQ_INSERT_TAIL(&self->streams, job, stream_link);
         self->streams_us = 0;
     }
+    job->has_data |= bytes > 0;
     job->credit -= (int64_t)bytes + CLIENT_POOL_PIECE_OVERHEAD;
     restart_deadline(job, now_us);
     client_serve_send_envelope(

@@ -142,6 +142,13 @@ void client_worker_note_result(quoral_worker_t *self, quoral_code_t code, uint64
     }
 }
 
+void client_worker_note_stream(quoral_worker_t *self, uint64_t now_us)
+{
+    if (client_failing_note_stream(&self->failing, now_us)) {
+        client_signal(self->client->wake_fd);
+    }
+}
+
 static void obey_signals(quoral_worker_t *self)
 {
     unsigned signals_n = self->has_service ? self->signals_n : 0;

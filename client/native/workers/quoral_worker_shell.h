@@ -37,6 +37,7 @@ quoral_worker_t *client_worker_new(quoral_client_t *client, const client_bindabl
 bool client_worker_widen(quoral_worker_t *self);
 /* Records the result of a job, on one thread at a time. */
 void client_worker_note_result(quoral_worker_t *self, quoral_code_t code, uint64_t now_us);
+void client_worker_note_stream(quoral_worker_t *self, uint64_t now_us);
 /* Call this if there is input after the drain. Returns true, and logs that, if another drain window has
  * passed, because callers that do not follow the service may never stop. */
 bool client_worker_gives_up(quoral_worker_t *self);

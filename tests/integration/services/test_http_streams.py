@@ -259,6 +259,24 @@ def test_unanswered_jobs_become_overdue_unless_the_program_answers(world: World,
     assert [stats(world)[name] for name in ("cancelled", "faults", "busy")] == [5, 4, 0]
 
 
+def test_a_program_that_hangs_after_its_headers_is_failing_although_its_clients_leave(world: World, url: Url) -> None:
+    worker = start_worker(world, mode="proxy")
+
+    def abandon(data: str) -> None:
+        job = raw(EVENTS + data) + " or " + LEAVES_UNANSWERED
+        with contextlib.closing(send(url, job, {"Quoral-Timeout-Ms": "3000"}, "/")) as connection:
+            response = connection.getresponse()
+            assert response.status == 200 and (not data or response.readline().decode() == data)
+        worker.expect("^told")
+
+    abandon("")
+    abandon(": quiet, but alive\n")
+    for _ in range(4):
+        abandon("")
+    wait_until("the worker is failing", lambda: stats(world)["status"] == "failing")
+    assert [stats(world)[name] for name in ("cancelled", "faults", "busy")] == [6, 4, 0]
+
+
 def test_a_pool_reads_a_stream_and_gets_its_error(world: World, quoral: Any) -> None:
     worker = start_worker(world, mode="proxy")
     with quoral.Client(world.members.native, support.PATIENCE_S) as client:

@@ -196,11 +196,14 @@ TEST(a_canceled_response_is_delivered_whole_unless_it_is_a_stream_already)
     assert_int_equal(rig.job.outcome, BRIDGE_OUTCOME_REPLIED);
     bridge_exchange_deinit(&rig.job);
 
-    respond("200 OK", true, true);
-    step(BRIDGE_EVENT_DUE);
-    assert_int_equal(step(BRIDGE_EVENT_CANCELED), BRIDGE_EXCHANGE_DONE);
-    assert_int_equal(rig.job.outcome, BRIDGE_OUTCOME_CANCELED);
-    bridge_exchange_deinit(&rig.job);
+    for (uint64_t sent_bytes = 0; sent_bytes < 2; sent_bytes++) {
+        respond("200 OK", true, true);
+        step(BRIDGE_EVENT_DUE);
+        rig.job.reply.taken_bytes = sent_bytes;
+        assert_int_equal(step(BRIDGE_EVENT_CANCELED), BRIDGE_EXCHANGE_DONE);
+        assert_int_equal(rig.job.outcome, sent_bytes ? BRIDGE_OUTCOME_CANCELED : BRIDGE_OUTCOME_UNANSWERED);
+        bridge_exchange_deinit(&rig.job);
+    }
 }
 
 TEST(a_body_that_ends_with_the_program_is_no_reply)

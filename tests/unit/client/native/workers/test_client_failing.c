@@ -54,3 +54,14 @@ TEST(one_success_clears_old_faults)
     assert_false(client_failing_note(&failing, QUORAL_OK, CLIENT_FAILING_MEMORY_US));
     assert_true(client_failing_note(&failing, QUORAL_OK, CLIENT_FAILING_MEMORY_US + 1));
 }
+
+TEST(a_canceled_stream_with_data_clears_only_old_faults)
+{
+    client_failing_t failing = {0};
+    for (int i = 0; i < CLIENT_FAILING_HISTORY; i++) {
+        (void)client_failing_note(&failing, QUORAL_INTERNAL, 0);
+    }
+    assert_false(client_failing_note_stream(&failing, CLIENT_FAILING_MEMORY_US));
+    assert_int_equal(failing.streak, CLIENT_FAILING_STREAK);
+    assert_true(client_failing_note_stream(&failing, CLIENT_FAILING_MEMORY_US + 1));
+}
