@@ -58,7 +58,7 @@ typedef enum {
     BRIDGE_OUTCOME_LOST,
     BRIDGE_OUTCOME_LATE, /* `why` has the advice */
     BRIDGE_OUTCOME_CANCELED,
-    /* A canceled job's connection has ended before any of its response's body, and the program may still be running it. */
+    /* A canceled job's connection has ended before its response's body, and the program may still be running it. */
     BRIDGE_OUTCOME_UNANSWERED,
 } bridge_outcome_t;
 

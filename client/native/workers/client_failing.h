@@ -31,8 +31,8 @@ typedef struct {
 /* Records the result of a job that was not canceled, on one thread at a time. Returns true if client_failing_step
  * should be called. */
 bool client_failing_note(client_failing_t *self, quoral_code_t code, uint64_t now_us);
-/* Likewise for a canceled stream that has sent data. Endless streams never succeed, so a worker with only those could not
- * show that it has recovered. But one may hang after its first data, so this does not outweigh a recent fault. */
+/* Likewise for a canceled stream that has sent data. Endless streams never succeed, so a worker with only those could
+ * not show that it has recovered. But one may hang after its first data, so this does not outweigh a recent fault. */
 bool client_failing_note_stream(client_failing_t *self, uint64_t now_us);
 /* Returns what to register, and lowers *deadline_us if a change is postponed. It may run on another thread. */
 bool client_failing_step(client_failing_t *self, uint64_t now_us, uint64_t *deadline_us);
