@@ -1,12 +1,15 @@
 """A worker's rules for cancellation, credit and streams, on virtual time."""
 
+import asyncio
 import math
 import random
 import unittest
+from unittest import mock
 
 from quoral import Code, Stats
-from quoral._pool_wire import (BUSY, CANCEL, CANCELS, CREDIT, FAILED, FIRST_CREDIT, OK, PARTS, PIECE, PIECE_IN_PARTS,
-                               READY, REPLY, STREAM, control, parse_control, request_header)
+from quoral._pool_wire import (BUSY, CANCEL, CANCELS, CREDIT, FAILED, FIRST_CREDIT, LAST, OK, PARTS, PIECE,
+                               PIECE_IN_PARTS, READY, REPLY, STREAM, control, parse_control, request_header)
+from quoral._serve_calls import HandlerCalls
 from quoral._serve_core import ServeCore
 
 
@@ -53,6 +56,17 @@ class Cancellation(CoreTest):
         self.request()
         self.tell(0, CANCEL, 1)
         self.assertEqual((self.sent(), self.core.start(0), self.core.held), ([(BUSY, 0, 2, 1)], None, {}))
+
+    def test_a_last_attempt_that_is_canceled_during_its_delay_never_runs(self):
+        for is_async in False, True:
+            for cancel in lambda _: self.tell(0, CANCEL, 1), lambda _: self.core.disconnect((b"a",), 0):
+                self.setUp()
+                job, handler = self.start(flags=CANCELS | LAST), mock.Mock(return_value=b"")
+                calls = HandlerCalls("s", handler)
+                with mock.patch("time.sleep", cancel), mock.patch("asyncio.sleep", side_effect=cancel):
+                    code, _ = asyncio.run(calls.call_async(job, None)) if is_async else calls.call(job, None)
+                self.finish(job, 0, code)
+                self.assertEqual((handler.called, code, self.counts()), (False, Code.CANCELLED, {"cancelled": 1}))
 
     def test_only_its_own_pool_cancels_a_job(self):
         job = self.start()

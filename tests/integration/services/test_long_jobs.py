@@ -17,7 +17,8 @@ import zmq
 
 from harness.support import wait_until
 from services.pool_programs import HOUR_MS, Launcher, new_socket, plain_caller
-from services.test_pool_scenarios import HANDLER_ERROR, LOST, READY, RELEASED, REPLY, SOCKET, TIMED_OUT, scenario
+from services.test_pool_scenarios import (FAILED, HANDLER_ERROR, LOST, NO_DEADLINE, READY, RELEASED, REPLY, REQUEST,
+                                          SOCKET, TIMED_OUT, scenario)
 from services.test_secured_workers import SecuredService
 from services.world import World
 
@@ -25,6 +26,7 @@ CANCELLED = "failed 1"  # a Python future says no more
 KIB, MIB = 1 << 10, 1 << 20
 NUMBERS = [str(number) for number in range(10_000)]
 SHORT_MS = 500
+CANCEL, LAST = 8, 4  # a control, and a flag of a request
 
 
 @pytest.fixture(scope="module")
@@ -79,6 +81,29 @@ def test_a_canceled_job_is_told_if_it_runs_and_never_runs_if_it_waits(service):
     assert [result.split()[:2] for result in canceled] == [CANCELLED.split()] * 3 and kept == "ok kept"
     assert worker.started() == ["watch", "kept"]
     assert counts(service, "jobs", "cancelled", "errors", "faults", "late") == [2, 1, 0, 0, 0]
+
+
+@scenario(callers=SOCKET)
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_a_last_attempt_that_is_canceled_during_its_delay_never_runs(service, concurrency):
+    worker, name, numbers = service.open_worker(concurrency=concurrency), service.name.encode(), itertools.count(1)
+    dealer = plain_caller(zmq.DEALER, worker)
+
+    def attempt():
+        """The cancellation may also come before the delay, or after it."""
+        number = next(numbers)
+        header = REQUEST.pack(b"QRP1", 0, LAST, 16, number, NO_DEADLINE, len(name)) + name
+        dealer.send_multipart([header, b"", b"job-%d" % number])
+        dealer.poll(5)
+        dealer.send(REPLY.pack(b"QRP1", CANCEL, 0, 0, number))
+        while (reply := REPLY.unpack(dealer.recv_multipart()[0]))[1] == READY:
+            pass
+        return reply[1:3] == (FAILED, 1) and number
+
+    canceled = wait_until("a job is canceled during its delay", attempt)
+    dealer.send_multipart([b"", b"next"])
+    worker.wait_for_start("next")
+    assert "job-%d" % canceled not in worker.started()
 
 
 @scenario(only_c_in_ci=True, also_in_ci=[("python", "python")])

@@ -23,6 +23,7 @@ from .errors import Code, HandlerError
 Outcome = Tuple[int, List[bytes]]  # 0 and the reply, or an error code and its message
 TOO_LARGE: Outcome = Code.RESOURCE_EXHAUSTED, [b"quoral: a frame of the handler's reply is larger than 64 MiB"]
 CUT_SHORT: Outcome = Code.CANCELLED, []  # ServeCore replaces it with the reason
+NOT_RUN: Outcome = Code.CANCELLED, [b"quoral: it was canceled before it ran"]
 NO_JOB = Job((), [], 0.0)
 current_job = contextvars.ContextVar("quoral_job", default=NO_JOB)
 
@@ -90,6 +91,8 @@ class HandlerCalls:
     def call(self, job: Job, send: Callable[[Job, bytes], bool]) -> Outcome:
         if job.delay:
             time.sleep(job.delay)
+            if job.stopped:
+                return NOT_RUN
         token = current_job.set(job)
         try:
             result = self._handler(*job.body)
@@ -105,6 +108,8 @@ class HandlerCalls:
     async def call_async(self, job: Job, send: Callable[[Job, bytes], Awaitable[bool]]) -> Outcome:
         if job.delay:
             await asyncio.sleep(job.delay)
+            if job.stopped:
+                return NOT_RUN
         current_job.set(job)
         try:
             result = self._handler(*job.body)
