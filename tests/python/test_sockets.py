@@ -12,6 +12,7 @@ import zmq
 import quoral
 from no_member import PATIENCE, resolve_to, silent_address
 from quoral import _dial, _sockets
+from quoral._poller import Poller
 
 
 def is_reason(expected: str, port: int) -> bool:
@@ -98,6 +99,18 @@ class TestAddresses(unittest.TestCase):
             self.assertEqual((dial.advance(3), self.started, dial.deadline()), ((False, None), "aBa", 3.25))
             self.end("a", has_connected)
             self.assertEqual((dial.advance(now), self.open()), ((True, self.attempts[winner]), winner))
+
+    def test_a_spare_connection_leaves_the_thread_asleep_and_keeps_its_events(self) -> None:
+        with zmq.Context() as context, context.socket(zmq.ROUTER) as member, contextlib.closing(Poller()) as poller:
+            url = "tcp://127.0.0.1:%d" % member.bind_to_random_port("tcp://127.0.0.1")
+            with contextlib.closing(_sockets.MonitoredSocket(context, poller, zmq.DEALER, 1, url, None)) as spare:
+                self.assertTrue(spare.monitor.poll(PATIENCE * 1000) and spare.has_connected())
+                self.assertTrue(spare.monitor.poll(PATIENCE * 1000))
+                with mock.patch.object(poller, "look", return_value=False) as look:
+                    poller.wait(_dial.STAGGER)
+                look.assert_called_once_with(_dial.STAGGER)
+                self.assertEqual([spare.monitor_event() for _ in range(3)],
+                                 [zmq.EVENT_CONNECTED, zmq.EVENT_HANDSHAKE_SUCCEEDED, 0])
 
     def test_silent_and_refusing_addresses_do_not_use_up_the_dial_timeout(self) -> None:
         with zmq.Context() as context, context.socket(zmq.ROUTER) as member:

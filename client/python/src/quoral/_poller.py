@@ -28,6 +28,10 @@ class Poller:
 
     def register(self, end: zmq.Socket[bytes]) -> None:
         self._selector.register(int(end.getsockopt(zmq.FD)), selectors.EVENT_READ, end)
+        self.want_input(end)
+
+    def want_input(self, end: zmq.Socket[bytes]) -> None:
+        """Lets the socket's input end a wait, including any that it already has."""
         self.wanted[end] = READABLE
         self.unread.add(end)
 
