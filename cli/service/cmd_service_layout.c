@@ -82,6 +82,17 @@ int service_layout_scan(cli_t *cli, quoral_client_t *client, service_layout_visi
     return code;
 }
 
+/* Takes the result of a failed read of the setting. A member does not log this refusal as a warning, because other
+ * commands cause it routinely, so the user learns here which permission is missing. */
+static int fail_to_read_setting(cli_t *cli, quoral_result_t *result)
+{
+    if (quoral_result_code(result) == QUORAL_PERMISSION_DENIED) {
+        (void)fputs("Warning: this command needs permission to read " LAYOUT_MAP_PREFIX "\n",
+                    cli->err);
+    }
+    return service_fail_with(cli, result);
+}
+
 /* ---- add ---- */
 
 /* Frameworks are configured with a name such as "user.rpc", and add the slash themselves. */
@@ -132,7 +143,7 @@ static int add(cli_t *cli, quoral_client_t *client, const char *prefix, const ch
 {
     quoral_result_t *result = get_prefix(cli, client, LAYOUT_MAP_PREFIX);
     if (!quoral_result_is_ok(result)) {
-        return service_fail_with(cli, result);
+        return fail_to_read_setting(cli, result);
     }
     layout_map_t map = map_of(result, prefix);
     quoral_result_destroy(&result);
@@ -241,7 +252,7 @@ static int list(cli_t *cli, quoral_client_t *client)
 {
     quoral_result_t *setting = get_prefix(cli, client, LAYOUT_MAP_PREFIX);
     if (!quoral_result_is_ok(setting)) {
-        return service_fail_with(cli, setting);
+        return fail_to_read_setting(cli, setting);
     }
     layout_map_t map = {0};
     json_writer_t *json = cli->printer.ops == &printer_json ? json_line_begin(cli->out) : NULL;

@@ -161,8 +161,12 @@ def test_users_see_only_what_they_may_read_across_a_restart(build, new_cluster, 
     narrow.expect("^added %sfresh" % own)
     assert as_app("list", "user") == (0, own) and as_app("list") == (0, "user\n")
     assert "does not exist" in as_app("drain", "user", "7")[1]
-    assert "permission denied" in as_app("layout", "list")[1]
+    assert re.search("needs permission to read /service-layouts/\n.*permission denied", as_app("layout", "list")[1])
     assert not any(word in narrow.read() for word in ("denied", "permission", "Warning"))
+    members.members[0].wait_for_log("hid the services of Go frameworks", lambda line: line["user"] == "app")
+    assert members.ctl("get", "user/7", user="app")[0] == 1
+    members.members[0].wait_for_log("refused a call", lambda line: line.get("key") == "user/7")
+    assert "/service-layouts/" not in str(members.members[0].log_entries("refused a call"))
 
     for prefix in "/service-layouts/", "user/":
         members.administer("role", "grant-permission", "app", "read", prefix, "--prefix")

@@ -1,10 +1,12 @@
 #include "actors/gateway/api/core/refusals.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "actors/runtime/log_client.h"
 #include "base/containers/hash.h"
 #include "base/text/utf8.h"
+#include "messages/services/layout_map.h"
 
 enum { QUOTA_US = 60000000 };
 
@@ -65,6 +67,15 @@ static refusal_quota_t *quota_of(refusals_t *self, slice_t user, uint64_t now_us
     return oldest;
 }
 
+/* `quoralctl service` tries to read the layouts for every user, and works without them. */
+static bool is_read_of_layouts(const refusal_t *refusal)
+{
+    const denial_t *denial = refusal->denial;
+    return refusal->error == API_PERMISSION_DENIED && denial && denial->need == DENIAL_READ &&
+           denial->scope == DENIAL_PREFIX && denial->key.len == strlen(LAYOUT_MAP_PREFIX) &&
+           memcmp(denial->key.start, LAYOUT_MAP_PREFIX, denial->key.len) == 0;
+}
+
 void refusals_add(refusals_t *self, const refusal_t *refusal, uint64_t now_us)
 {
     refusal_quota_t *quota = quota_of(self, refusal->user, now_us);
@@ -90,6 +101,7 @@ void refusals_add(refusals_t *self, const refusal_t *refusal, uint64_t now_us)
                                 log_json(NULL, buf_slice(&request)),
                                 log_if(suppressed > 0, log_u64("others-not-logged", suppressed))));
         quota->lines++;
+        self->is_routine[self->waiting] = is_read_of_layouts(refusal);
         self->lines[self->waiting++] = buf_take_text(&fields);
     }
     buf_deinit(&request);
@@ -98,9 +110,16 @@ void refusals_add(refusals_t *self, const refusal_t *refusal, uint64_t now_us)
 void refusals_flush(refusals_t *self, outbox_t *out)
 {
     for (size_t i = 0; i < self->waiting; i++) {
-        /* The manual documents this text, and operators match it to audit denied requests. */
-        outbox_log(out, LEVEL_WARN, "refused a call that its user may not make",
-                   LOG_FIELDS(log_json(NULL, slice_str(self->lines[i]))));
+        const log_field_t *fields = LOG_FIELDS(log_json(NULL, slice_str(self->lines[i])));
+        if (self->is_routine[i]) {
+            outbox_log(
+                out, LEVEL_INFO,
+                "hid the services of Go frameworks from a user who may not read their layouts",
+                fields);
+        } else {
+            /* The manual documents this text, and operators match it to audit denied requests. */
+            outbox_log(out, LEVEL_WARN, "refused a call that its user may not make", fields);
+        }
         free(self->lines[i]);
     }
     self->waiting = 0;

@@ -19,7 +19,8 @@ typedef struct {
 } refusal_quota_t;
 
 typedef struct {
-    char *lines[REFUSALS_WAITING]; /* the JSON fields of each buffered line */
+    char *lines[REFUSALS_WAITING];     /* the JSON fields of each buffered line */
+    bool is_routine[REFUSALS_WAITING]; /* whether that line is no sign of a problem */
     size_t waiting;
     log_limiter_t limiter;
     refusal_quota_t quotas[LIMIT_LOG_SOURCES];
