@@ -146,7 +146,7 @@ static void put_availability(const maintenance_t *self, buf_t *out)
         free(what);
     } else if (behind.is_disk_stalled) {
         put_problem(out, slice_str(behind_reason(BEHIND_DISK)), behind_remedy(BEHIND_DISK));
-    } else if (self->overview.role.leader == 0) {
+    } else if (self->overview.role.leader == 0 && !self->conflict.is_restoring) {
         put_problem(out, slice_str("no leader"),
                     "A majority of the voters must be running, and able to reach each other and "
                     "to write to their disks. Only if a majority has lost its data, recover from "
@@ -159,7 +159,9 @@ static void put_own_problems(const maintenance_t *self, buf_t *out)
     if (!self->conflict.own) {
         put_availability(self, out);
     }
-    if (self->conflict.is_restoring && self->overview.role.role == ROLE_LEADER) {
+    /* The leader reports this for the whole cluster. Having none yet is part of a restore, not a lost quorum. */
+    msg_role_t role = self->overview.role;
+    if (self->conflict.is_restoring && (role.role == ROLE_LEADER || role.leader == 0)) {
         put_problem(out, slice_str(RESTORING_PROBLEM), RESTORING_REMEDY);
     }
     if (self->cfg.has_force_flag) {

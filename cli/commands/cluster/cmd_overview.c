@@ -10,6 +10,7 @@
 #include "cli/commands/cluster/cluster.h"
 #include "cli/print/json.h"
 #include "cli/service/service.h"
+#include "messages/remedies.h"
 
 /* ---- JSON output: every field, found by reflection ---- */
 
@@ -164,6 +165,12 @@ static bool is_reported_before(const Quoral__OverviewResponse *answer, size_t po
     return false;
 }
 
+/* A restored cluster begins with one voter, and its other founders are replicas until they have copied the data. */
+static bool is_restoring(const Quoral__OverviewResponse *answer)
+{
+    return is_reported_before(answer, answer->n_members, RESTORING_PROBLEM);
+}
+
 static const Quoral__Problem *find_stale_join(const Quoral__MemberOverview *member)
 {
     for (size_t i = 0; i < member->n_problems; i++) {
@@ -211,8 +218,9 @@ static void print_problems(FILE *out, const Quoral__OverviewResponse *answer, si
         if (member->missing_ms) {
             fprintf(out, " (last seen %s ago)", age);
         }
+        bool is_dispensable = member->is_replica && !is_restoring(answer);
         fprintf(out, "%s\n",
-                member->is_replica ? ". It is a replica, so the quorum is not affected." : "");
+                is_dispensable ? ". It is a replica, so the quorum is not affected." : "");
     }
     for (size_t i = 0; i < member->n_problems; i++) {
         const Quoral__Problem *problem = member->problems[i];
@@ -287,7 +295,9 @@ static void print(cli_t *cli, const Quoral__OverviewResponse *answer)
     for (size_t i = 0; i < answer->n_members; i++) {
         print_problems(cli->out, answer, i);
     }
-    print_missing_voters(cli->out, answer);
+    if (!is_restoring(answer)) {
+        print_missing_voters(cli->out, answer);
+    }
     print_copied(cli->out, answer);
     free(rows);
 }

@@ -86,8 +86,8 @@ def test_a_restore_that_waits_for_founders_says_so_and_expires_no_lease(new_clus
     second.extra.append("--max-feature-level=12")  # it confirms the restore, but cannot join
     first.start(wait=False)
     membership.ends(second.start(wait=False), "cannot be lowered", code=1)
-    support.wait_until("the overview explains the wait",
-                       lambda: "have copied the data" in ctl.run("endpoint", "overview").stdout, interval=0.3)
+    overview = support.wait_until("the overview answers", lambda: ctl.run("endpoint", "overview").stdout, interval=0.3)
+    assert "have copied the data" in overview and not re.search("no leader|voters|quorum", overview), overview
     time.sleep(21)  # the TTL
     third.start()
     assert ctl("get", "leased") == "leased\n1\n"

@@ -1,6 +1,7 @@
 /* The cluster overview: which members are asked, how long they are awaited, and the statistics of the last ten
  * minutes. */
 #include <stdlib.h>
+#include <string.h>
 
 #include <native.pb-c.h>
 
@@ -215,6 +216,19 @@ TEST(a_member_reports_its_problems)
     assert_string_equal(own->problems[0]->what, "no leader");
     assert_true(own->backup->has_failed);
     assert_true(own->backup->last_ms == NOON_S * 1000ull);
+    quoral__member_overview__free_unpacked(own, NULL);
+    end(rig);
+}
+
+TEST(a_restored_founder_without_a_leader_does_not_advise_a_recovery)
+{
+    rig_t *rig = start();
+    msg_t *msg = msg_new(MSG_CONFLICT);
+    msg->u.conflict = (msg_conflict_t){.is_restoring = true};
+    core_test_send(&rig->test, ACTOR_PEER, &msg);
+    Quoral__MemberOverview *own = own_overview(rig);
+    assert_int_equal(own->n_problems, 1);
+    assert_non_null(strstr(own->problems[0]->what, "the restored cluster serves once"));
     quoral__member_overview__free_unpacked(own, NULL);
     end(rig);
 }
