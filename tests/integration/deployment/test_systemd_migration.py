@@ -57,7 +57,8 @@ def start_both(build: Any, etcd: str | None = None) -> Site:
     for words in ("user add root:" + PASSWORD, "user add alice:wonderland", "role add app",
                   "role grant-permission app readwrite /app/ --prefix", "user grant-role alice app", "auth enable"):
         site.type(ETCDCTL + words)
-    site.type(block("production.md", "Install", "apt-get"))
+    printed = site.type(block("production.md", "Install", "apt-get"))
+    assert printed.count("such as etcd, uses its default ports") == 3 and "Could not execute" not in printed, printed
     for start in "true", "! systemctl start quorald":  # after the installation, and as at the next boot
         site.type(start)
         assert site.type("systemctl show quorald --value -p SubState") == "failed", "it waits for etcd's ports"
