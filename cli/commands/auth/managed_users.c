@@ -128,10 +128,10 @@ void managed_users_warn_of_return(cli_t *cli, const char *user, bool is_deleted)
         if (managed_users_is_role_of(roles->names[i], user)) {
             (void)fprintf(
                 cli->err,
-                "Warning: \"%s\" comes from a list of programs (role %s), so the next "
-                "`credentials apply` or `docker compose up` lets it back in with a new file. "
-                "To cut it off, delete its line from the list, and apply the list unless it is "
-                "then empty\n",
+                "Warning: \"%s\" comes from a list of programs (role %s). If its listed file no "
+                "longer works, the next `credentials apply` or `docker compose up` replaces that "
+                "file and lets it back in. To cut it off, delete its line from the list, and apply "
+                "the list unless it is then empty\n",
                 user, roles->names[i]);
         }
     }

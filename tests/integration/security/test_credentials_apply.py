@@ -148,7 +148,8 @@ def test_commands_that_the_list_undoes_say_so(site):
     def warns(*words):
         code, printed = site.cluster.ctl(*words)
         assert code == 0, printed
-        return "delete its line" in printed
+        # The newest credential may belong to a copy of the list, in which case the listed file stays as it is.
+        return "If its listed file no longer works" in printed and "delete its line" in printed
 
     for lifetime in "3h", "2h", "1h":
         site.apply("{a} --read /a/ --expires " + lifetime)
