@@ -50,7 +50,6 @@ else()
     ci_test(sim.join_full_disks sim --seeds 10 --join --full-disks --pipelines)
     ci_test(sim.programs sim --seeds 100 --programs)
     ci_test(sim.leader_deposed_after_outage sim --seed 404845103 --programs)
-    ci_test(sim.lock_with_unknown_outcome sim --seed 404843681 --programs)
     ci_test(sim.unattended sim --seeds 1 --unattended --seconds 1800)
     ci_test(sim.join sim --seeds 40 --join)
     # The rules once misjudged these runs: an early wipe in a static cluster, and a member that misses two removals.

@@ -573,6 +573,29 @@ TEST(a_late_rewrite_does_not_take_the_key_from_a_newer_call)
     assert_string_equal(queue_text(world, "l"), "l/1@2/2 l/2@3/4");
 }
 
+/* The member cannot tell the key from that of another call with the same lease, which may hold the lock. */
+TEST(a_key_whose_write_had_an_unknown_outcome_is_left_to_its_lease)
+{
+    world_t *world = *state;
+    grant(world, 1, 1000);
+    grant(world, 2, 1000);
+    lock(world, 1);
+    virtual_node_hold_disk(world->node, true);
+    uint64_t unknown = lock(world, 2);
+    for (int i = 0; i < 60 && !world->calls[unknown].ended; i++) {
+        virtual_node_advance(world->node, S);
+    }
+    assert_true(world->calls[unknown].ended && world->calls[unknown].code != GRPC_OK);
+    virtual_node_hold_disk(world->node, false);
+    for (int i = 0; i < 60; i++) {
+        virtual_node_advance(world->node, S);
+    }
+    assert_int_equal(virtual_node_composites(world->node), 0);
+    assert_non_null(strstr(queue_text(world, "l"), "l/2@3/"));
+    revoke(world, 2);
+    assert_string_equal(queue_text(world, "l"), "l/1@2/2");
+}
+
 TEST(a_retry_rewrites_a_key_that_has_waited)
 {
     world_t *world = *state;
