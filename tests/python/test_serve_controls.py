@@ -92,6 +92,15 @@ class Cancellation(CoreTest):
         self.finish(job, 1120)
         self.assertEqual(self.counts(), {"late": 1, "faults": 1})
 
+    def test_a_canceled_stream_with_data_ends_an_old_mark(self):
+        for _ in range(4):
+            self.core.failing.note(Code.INTERNAL, 0)
+        for size, now, streak in (1, 60, 4), (0, 61, 4), (1, 61, 0):
+            job = self.stream(size, timeout=100)
+            self.tell(now, CANCEL, 1)
+            self.finish(job, now)
+            self.assertEqual(self.core.failing.streak, streak)
+
     def test_the_end_of_a_connection_cancels_only_with_the_flag(self):
         for flags in 0, CANCELS:
             self.setUp()

@@ -38,6 +38,14 @@ class Failing:
         if was_failing != self._is_failing(0):
             self.wake()
 
+    def note_stream(self, now: float) -> None:
+        """Records a canceled stream that has sent data, because endless streams never succeed.
+
+        One may hang after its first data, so this does not outweigh a recent fault.
+        """
+        if now > self._fault_at + MEMORY:
+            self.note(0, now)
+
     def step(self, now: float) -> Tuple[bool, float]:
         """Returns what to register, and the time of a postponed change."""
         if self._is_reported != self._is_failing(self.overdue):

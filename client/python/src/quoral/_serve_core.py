@@ -165,6 +165,8 @@ class ServeCore:
                 counts.faults += has_hung or code in FAULTS
         if not is_canceled:
             self.failing.note(Code.UNKNOWN if has_hung else code, now)
+        elif job.has_data:
+            self.failing.note_stream(now)
 
     def drain(self, is_closed: bool) -> None:
         """Hands back the requests of pools that have not started. Until `is_closed`, they may return with FALLBACK."""

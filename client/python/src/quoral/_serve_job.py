@@ -36,6 +36,7 @@ class Job:
     is_disconnected = False
     is_late = False  # its deadline has passed, or its handler has been told so
     is_stream = False  # its handler has returned an iterator
+    has_data = False  # it has sent a piece that is not empty
     is_answered = False  # a drain has ended its stream
     credit = FIRST_CREDIT
     begun_at = math.inf  # when it sent its first piece
@@ -103,6 +104,7 @@ class Job:
     def spend(self, size: int, now: float) -> None:
         """Accounts for a piece."""
         self.begun_at = min(self.begun_at, now)
+        self.has_data |= size > 0
         self.credit -= size + PIECE_OVERHEAD
         self._restart_deadline(now)
 

@@ -189,6 +189,18 @@ TEST(a_canceled_job_keeps_its_place_and_its_deadline_and_is_no_fault)
     stop();
 }
 
+TEST(only_a_piece_that_is_not_empty_shows_that_a_stream_works)
+{
+    start(1);
+    for (size_t bytes = 0; bytes < 2; bytes++) {
+        client_serve_job_t *job = ask('a', STREAM, 5000);
+        assert_true(piece(job, bytes));
+        control('a', CLIENT_POOL_CANCEL, job->id);
+        assert_int_equal(finish(job, QUORAL_OK).has_data, bytes);
+    }
+    stop();
+}
+
 TEST(a_canceled_job_that_hangs_is_a_fault_even_without_a_deadline)
 {
     start(1);
