@@ -36,6 +36,7 @@ case "$*" in
     *environment_file*) echo "$ENV_FILE" ;;
     *'== the volumes'*) echo "volumes of <$last>" ;;
     'compose run -d '*) printf 'Step 1/9\none-off\n' ;;
+    'compose run '*'quorald restore /dev/null/'*) "$QUORALD" restore "$last" --data-dir=none $HOLD ;;
     'compose run '*'quorald restore '* | 'compose run '*'quorald recover') echo done ;;
     'exec '*--health) exit 1 ;;
     'compose run '*'quorald --version') echo "quorald Version: ${QUORAL_IMAGE:-0.25}" ;;
@@ -144,11 +145,12 @@ def test_upgrade_uses_only_the_files_that_the_members_were_started_with(upgrade,
 
 
 @pytest.fixture
-def script(upgrade, directory):
+def script(upgrade, build, directory):
     """Returns the output of any command, in a project with a compose.yaml."""
     def output_of(*words, path=directory, **variables):
         return run(path + "/quoral-compose", *words, check=False, cwd=directory,
-                   env={"PATH": directory + ":/usr/bin:/bin", "FILES": "compose.yaml", **variables})[1]
+                   env={"PATH": directory + ":/usr/bin:/bin", "FILES": "compose.yaml", "QUORALD": build.server,
+                        **variables})[1]
 
     pathlib.Path(directory, "compose.yaml").touch()
     return output_of
@@ -176,6 +178,11 @@ def test_success_is_reported_only_once_a_member_serves(script, words, success):
 def test_an_early_image_or_a_project_without_join_is_refused_before_a_member_stops(script, directory, words):
     assert "needs 0.24.0 or later" in script(*words.split(), QUORAL_IMAGE="0.23.0")
     assert "which set QUORAL_JOIN" in script(*words.split(), NO_JOIN="1")
+    assert not pathlib.Path(directory, "stopped").exists()
+
+
+def test_a_restore_under_a_held_feature_level_is_refused_before_a_member_stops(script, directory):
+    assert "Remove QUORAL_MAX_FEATURE_LEVEL" in script("restore", "a", HOLD="--max-feature-level=12")
     assert not pathlib.Path(directory, "stopped").exists()
 
 
