@@ -25,8 +25,8 @@ typedef struct {
 typedef struct {
     bytes_t *prefix;
     bool has_name; /* false if the whole file is the list */
-    bool
-        is_implied; /* the file has a name without a value, which may be a list that has lost its last item */
+    /* The file has a name without a value, or is only [], so it may be a list that has lost its last item. */
+    bool is_implied;
 } key_file_list_t;
 
 typedef struct {

@@ -89,9 +89,8 @@ static void read_list(nested_t *self)
         read_value(self, is_in_brackets);
         self->path.len = parent_len;
     }
-    /* A file that is only [] deletes nothing, because that is also Consul's export of no keys. */
-    if (--self->open_lists == 0 && (parent_len || reader->file->count)) {
-        key_reader_add_list(reader, &self->path, false);
+    if (--self->open_lists == 0) {
+        key_reader_add_list(reader, &self->path, !parent_len && !reader->file->count);
     }
 }
 

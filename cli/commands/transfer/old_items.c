@@ -74,6 +74,14 @@ static int add_unless_in_file(old_items_t *self, slice_t key)
                           LIMIT_RESTORE_BYTES >> 20);
 }
 
+/* Deleting the items could lose data, and keeping them would leave an emptied list in effect. */
+static int refuse_empty_file(const old_items_t *self)
+{
+    return cli_fail(self->cli, EXIT_INVALID_INPUT,
+                    "the file is only [], which may be an empty list or Consul's export of no "
+                    "keys, and a list exists there; to delete its items, use `del --prefix`");
+}
+
 static int take_list(void *arg, size_t index, Etcdserverpb__RangeResponse *response)
 {
     old_items_t *self = arg;
@@ -101,7 +109,8 @@ static int take_list(void *arg, size_t index, Etcdserverpb__RangeResponse *respo
         if (!is_list) {
             break;
         }
-        code = add_unless_in_file(self, key);
+        code = list->is_implied && !list->has_name ? refuse_empty_file(self)
+                                                   : add_unless_in_file(self, key);
     }
     code = code ? code : pages.code;
     key_pages_end(&pages);

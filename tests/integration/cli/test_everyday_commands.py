@@ -234,6 +234,17 @@ def test_a_list_replaces_the_old_one_and_nothing_else(app, old, new, left):
     assert pairs(app) == {b"/app/" + key.encode(): value.encode() for key, value in left.items()}
 
 
+def test_a_file_that_is_only_an_empty_list_neither_deletes_a_list_nor_ignores_it(app):
+    words = ("import", "-", "--under=/app/")
+    app(*words, stdin="80: web")
+    app(*words, stdin="[]")
+    app(*words, stdin="[ann]")
+    app(*words, "--only-missing", stdin="[]")
+    refused = app.run(*words, stdin="[]")
+    assert refused.returncode != 0 and "del --prefix" in refused.stderr
+    assert pairs(app) == {b"/app/0": b"ann"}
+
+
 @pytest.mark.parametrize("flags, edited", [
     ((), "[]"), (("--prefix=/app/", "--delete"), "[b]"),
 ], ids=["plain", "delete"])

@@ -300,7 +300,7 @@ TEST(only_the_outermost_lists_that_no_merge_overrides_are_reported)
         {"a:\nb:\n- c:", "p/a/? p/b/ "},
         {"<<: {a: [1], b: [2]}\na: 3", "p/b/ "},
         {"[1]", "p/ "},
-        {"[]", ""},
+        {"[]", "p/? "},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         key_file_t file;
