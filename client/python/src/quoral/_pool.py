@@ -31,6 +31,7 @@ BYTES_MAX = 64 << 20  # of one request's body, or one frame of a reply
 REQUESTS_MAX, HELD_BYTES_MAX = 10000, 256 << 20  # of a pool's unfinished requests; unread pieces count too
 PROBE_RATE = 128 << 10  # bytes per second that probes may cost after a window of 0, since each sends a whole request
 ABANDONED_WAIT = 10.0  # seconds after its deadline at which a request that has failed is assumed to get no reply
+LATE = 0.01  # seconds after a deadline from which the pool's own thread has missed it
 RECHECK_GAP = 0.1  # the least time between two looks at a stream whose deadline is suspended
 
 
@@ -364,6 +365,12 @@ class PoolCore(Dispatcher):
                 # New credit leaves a stream its whole timeout, so it needs no new timer.
                 due = min(request.deadline, now + max(request.timeout, RECHECK_GAP))
                 heapq.heappush(self.timers, (due, request.number, request))
+                continue
+            if request.has_begun and now > request.deadline + LATE and not request.was_reprieved:
+                # The process may have been paused, and libzmq's thread has yet to deliver what arrived meanwhile.
+                request.deadline = now + max(min(now - request.deadline, request.timeout), RECHECK_GAP)
+                request.was_reprieved = True
+                heapq.heappush(self.timers, (request.deadline, request.number, request))
                 continue
             seconds = max(request.timeout, 0)
             if request.worker:

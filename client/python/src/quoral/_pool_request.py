@@ -27,6 +27,7 @@ class Request:
     queue_timeout = math.inf
     on_piece: Callable[[Request, bytes], object]  # only a stream has it
     has_begun = False  # a piece has arrived, so it is never sent again
+    was_reprieved = False  # its stream has had more time since its last piece, because the pool was late
     credit, unpaid = FIRST_CREDIT, 0  # what its worker may still send, and what has been read but not returned
 
     def __init__(self, frames: List[bytes], is_idempotent: bool, timeout: float, now: float,
@@ -63,6 +64,7 @@ class Request:
 
     def restart_deadline(self, now: float) -> None:
         self.moved_at, self.deadline = now, now + self.timeout if self.credit > 0 else math.inf
+        self.was_reprieved = False
 
 
 def failure(service: str, code: Code, why: str, was_sent: bool) -> Error:
