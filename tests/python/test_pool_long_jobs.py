@@ -184,6 +184,18 @@ class Streams(unittest.TestCase):
         rig.wait(2.01)
         self.assertIn("sent no further piece within 2 s", request.error.text)
 
+    def test_a_pool_that_has_missed_the_deadline_waits_once_for_its_unread_pieces(self):
+        rig = Rig("a")
+        request = rig.stream(timeout=2)
+        for has_piece in True, True, False:
+            rig.now += 7
+            rig.core.step(rig.now)
+            self.assertFalse(request.is_done)
+            if has_piece:
+                rig.tell(request, PIECE)
+        rig.core.step(rig.now + 7)
+        self.assertIn("sent no further piece within 2 s", request.error.text)
+
     def test_deadline_is_suspended_until_the_credit_is_positive(self):
         rig = Rig("a")
         request = rig.stream(timeout=2)
@@ -390,16 +402,16 @@ class Waiting(unittest.TestCase):
 
     def test_gauges_and_text(self):
         rig = Rig("a", in_flight=1)
-        first, second, third = rig.ask(), rig.ask(stream=True), rig.ask()
+        first, second, third, _ = rig.ask(), rig.ask(stream=True), rig.ask(), rig.ask()
         rig.wait(2)
-        self.assertEqual(rig.core.gauges([], rig.now), (2, 1, 2))
+        self.assertEqual(rig.core.gauges([], rig.now), (3, 1, 2))
         rig.tell(first, FAILED, code=Code.NOT_FOUND)
         rig.wait(1)
         rig.tell(second, PIECE)
         rig.wait(1)
         self.assertEqual((second.instance, second.queue_seconds, third.is_done), ("a", 2, False))
         lines = _pool_load.write([(rig.core.load, rig.core.gauges([], rig.now))] * 2).splitlines()
-        for line in ("queued_requests{%s} 2", "oldest_queued_seconds{%s} 4", "running_requests{%s} 2",
+        for line in ("queued_requests{%s} 2", "oldest_queued_seconds{%s} 4", "running_requests{%s} 4",
                      'requests_total{%s,code="OK"} 0', 'requests_total{%s,code="NOT_FOUND"} 2',
                      'queue_seconds_bucket{%s,le="0.001"} 2', "queue_seconds_sum{%s} 4", "request_seconds_sum{%s} 10",
                      'request_seconds_bucket{%s,le="1.024"} 0', 'request_seconds_bucket{%s,le="2.048"} 2',

@@ -43,9 +43,10 @@ static bool may_await_connection(const pool_caller_t *caller, const client_pool_
 static bool has_place(const client_pool_t *pool, const client_pool_worker_t *worker)
 {
     uint32_t pending = count_pending(worker);
-    uint32_t used = worker->outstanding - (worker->window_us ? 0 : count_streams(worker));
+    uint32_t unanswered = worker->outstanding - count_streams(worker);
+    uint32_t used = worker->window_us ? worker->outstanding : unanswered;
     return worker->is_connected && worker->rank == CLIENT_RANK_READY_LOCAL && !worker->rejection &&
-           used < worker->window && worker->outstanding < pool->workers.in_flight_max &&
+           used < worker->window && unanswered < pool->workers.in_flight_max &&
            pending < worker->limit && !(pending > 0 && worker->has_last_attempt);
 }
 

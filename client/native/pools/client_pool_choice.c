@@ -38,9 +38,10 @@ bool client_pool_workers_can_take(const client_pool_workers_t *self,
         (pending > 0 && (is_last_attempt || worker->has_last_attempt))) {
         return false;
     }
-    uint32_t used = worker->window_us ? worker->outstanding : client_pool_worker_unanswered(worker);
-    return worker->outstanding < self->in_flight_max && used < worker->window &&
-           pending < worker->limit;
+    uint32_t unanswered = client_pool_worker_unanswered(worker);
+    uint32_t used = worker->window_us ? worker->outstanding : unanswered;
+    return unanswered < self->in_flight_max && worker->outstanding < LIMIT_POOL_IN_FLIGHT &&
+           used < worker->window && pending < worker->limit;
 }
 
 /* Compares the loads, relative to the weights, that the next request would give the workers. */

@@ -253,6 +253,16 @@ def test_a_stream_that_waits_for_its_reader_has_no_deadline(service, pause_ms):
     wait_until("a stream outlasts its timeout", survives_a_pause)
 
 
+@scenario(only_c_in_ci=True, also_in_ci=[("asyncio", "asyncio")])
+def test_open_streams_can_use_all_handlers_whatever_the_pools_in_flight(service):
+    service.secured_worker(concurrency=5)
+    caller = service.caller(in_flight=2)
+    for _ in range(4):
+        assert caller.open("stream,a,watch").read(1) == (["a"], "more")
+    assert caller.request("hello") == "ok hello"
+    assert counts(service, "busy") == [4]
+
+
 @scenario(only_c_in_ci=True, also_in_ci=[("c", "python")])
 def test_a_stream_whose_handler_returns_after_the_deadline_fails(service):
     worker, caller = service.secured_worker(), service.caller()

@@ -14,6 +14,7 @@ from ._pool_wire import FALLBACK, HTTP_SERVICE, INVITED, LAST, READY, RETRY, con
 from ._pool_workers import CONNECTED, FIRST_CONNECT_WAIT, IDLE, NEVER, Worker, Workers
 from ._stats import Stats
 
+IN_FLIGHT_MAX = 400  # well below ZeroMQ's default high-water mark, at which a worker stops answering heartbeats
 PROBE_WAIT = 1.0  # seconds after which a window of 0 becomes 1, in case the worker sends no invitation
 SEARCH_GAP = 0.02  # the least time between two searches of the whole queue for urgent requests
 PASSED_MAX = 64  # requests that wait for the connection of their key, and that others may pass
@@ -207,8 +208,10 @@ class Dispatcher:
         """
         awaited, limit = len(worker.requests), 1 if worker.has_last_attempt else worker.limit
         load = awaited + len(worker.abandoned)
-        used = load - worker.streams if worker.window_at == NEVER else load
-        return load < self.in_flight and used < worker.window and awaited - worker.streams < limit
+        unanswered = load - worker.streams
+        used = unanswered if worker.window_at == NEVER else load
+        return (unanswered < self.in_flight and load < IN_FLIGHT_MAX and used < worker.window
+                and awaited - worker.streams < limit)
 
     def _is_overloaded(self, oldest: Request, now: float) -> bool:
         """Whether the oldest request would probably finish too late. Sending it would make the next one late too."""

@@ -14,9 +14,9 @@ import zmq
 
 from ._binding import LINGER_MS
 from ._frames import has_input, receive, send
+from ._pool_dispatch import IN_FLIGHT_MAX
 from ._pool_probe import local_port, query
 from ._pool_wire import MAGIC, PIECE
-from .pools import IN_FLIGHT_MAX
 
 # How many messages libzmq queues for one caller. Each request can cause a reply and an invitation, and libzmq counts up
 # to half of the limit as queued after it has been sent.
