@@ -21,7 +21,7 @@ class Store:
     def __init__(self):
         self.revision, self.lease, self.leases = 1, 0, 0
         self.value, self.key_lease, self.key_revision = b"", 0, 0
-        self.calls, self.reports = [], []
+        self.calls, self.reports, self.revoked = [], [], []
         self.is_write_only = False
         self.history_changes, self.is_history_untried, self.stalls = 0, False, Stalls()
 
@@ -55,7 +55,9 @@ class Store:
         if method == "LeaseKeepAlive":
             return _wire.number(2, read.number(1)) + _wire.number(3, TTL if read.number(1) == self.lease else 0)
         if method == "LeaseRevoke":
-            self.end_lease()
+            self.revoked.append(read.number(1))
+            self.lease = 0 if read.number(1) == self.lease else self.lease
+            self.value = b"" if read.number(1) == self.key_lease else self.value
         if method == "Report":
             self.reports.append(read.number(2))
         if method == "Put":
@@ -63,8 +65,8 @@ class Store:
         succeeded = False
         if method == "Txn":
             compare = _wire.Message(read.delimited(1))
-            if compare.number(1):  # the key must not have this lease
-                succeeded = not self.value or compare.number(8) != self.key_lease
+            if compare.number(2) == 4:  # of the lease, for equality or inequality
+                succeeded = (compare.number(8) == (self.key_lease if self.value else 0)) != bool(compare.number(1))
             else:
                 succeeded = compare.number(6) == self.key_revision and bool(self.value)
             if succeeded:
@@ -188,6 +190,22 @@ class PausingTest(unittest.TestCase):
         self.store.write(DRAINING, self.store.lease)  # the put was applied, and an operator has seen it
         self.assertEqual((max(self.states()), self.store.value), (ServiceState.DRAINING, DRAINING))
 
+    def test_a_drain_replaces_a_first_put_with_an_unknown_outcome(self):
+        self.lose_first_put()
+        self.store.write(VALUE, self.store.lease)
+        self.registration.drain(DRAINING, 10, 1.0)
+        self.states()
+        self.assertEqual(self.store.value, DRAINING)
+
+    def test_subscribers_are_not_polled_before_the_drain_is_written(self):
+        self.store.write(VALUE, 0)
+        self.registration.drain(DRAINING, 10, 1.0)
+        for _ in range(3):  # a refused put, a read, and another put
+            self.registration.step(self.store, 1.0)
+            self.assertIsNone(self.registration.subscribers_call)
+            self.store.answer(1.0)
+        self.assertEqual(self.store.value, DRAINING)
+
     def test_restoring_the_value_does_not_erase_the_request(self):
         self.store.write(BEGINNING, self.store.lease)
         self.registration.set(VALUE)
@@ -244,9 +262,28 @@ class FollowingTest(unittest.TestCase):
         old = self.store.lease
         self.store.history_changes += 1
         self.registration.step(self.store, self.now)
-        self.assertEqual([call.body for call in self.store.calls if call.is_barrier], [_wire.number(1, old)])
+        self.store.answer(self.now)
+        self.assertEqual((self.store.value, self.store.revoked), (VALUE, []))
         self.run_for(0)
-        self.assertEqual((self.store.value, self.store.key_lease), (BEGINNING, old + 1))
+        self.assertEqual((self.store.value, self.store.key_lease, self.store.revoked), (BEGINNING, old + 1, [old]))
+
+    def test_leaving_revokes_the_old_lease_even_if_the_key_was_not_moved(self):
+        self.store.history_changes += 1
+        self.registration.step(self.store, self.now)
+        self.registration.leave(self.now)
+        self.run_for(0)
+        self.assertEqual((self.store.value, self.registration.state), (b"", ServiceState.GONE))
+
+    def test_a_drain_does_not_replace_a_successor(self):
+        self.store.write(b"another's", 4711)
+        self.registration.drain(DRAINING, 5, self.now)
+        self.run_for(6)
+        self.assertEqual((self.store.value, self.registration.state), (b"another's", ServiceState.GONE))
+
+    def test_a_drain_that_begins_during_a_read_does_not_replace_a_successor(self):
+        self.now += TTL / 2
+        self.registration.step(self.store, self.now)
+        self.test_a_drain_does_not_replace_a_successor()
 
     def test_becoming_ready_does_not_overwrite_a_drain_request(self):
         self.store.write(DRAINING, self.store.lease)

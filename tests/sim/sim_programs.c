@@ -318,12 +318,13 @@ void programs_rush(programs_t *self, uint64_t micros)
 
 /* ---- what the reference reports ---- */
 
-void programs_on_change(programs_t *self, slice_t key, const change_t *change)
+void programs_on_change(programs_t *self, const event_t *event, const change_t *change)
 {
+    slice_t key = event->key;
     if (slice_starts_with(key, slice_str(LOCK_NAME))) {
         locks_on_change(self, key, change);
     } else if (slice_starts_with(key, slice_str(SERVICE_PREFIX))) {
-        services_on_change(self, key, change);
+        services_on_change(self, event, change);
     } else if (slice_starts_with(key, slice_str(MUTEX_NAME))) {
         leases_on_change(self->etcd, key, change);
     } else {

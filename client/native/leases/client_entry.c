@@ -76,6 +76,16 @@ client_lease_want_t client_entry_want_lease(client_entry_t *self, uint64_t now_u
                                               : client_lease_want(&self->lease, now_us);
 }
 
+static bool was_ours(const client_entry_t *self, int64_t lease)
+{
+    for (size_t i = 0; i < CLIENT_ENTRY_LEASES; i++) {
+        if (self->leases[i] == lease) {
+            return true;
+        }
+    }
+    return false;
+}
+
 client_entry_want_t client_entry_want(client_entry_t *self, uint64_t now_us)
 {
     client_entry_want_t want = want_kind(self, now_us);
@@ -85,6 +95,10 @@ client_entry_want_t client_entry_want(client_entry_t *self, uint64_t now_us)
     self->asked = want;
     self->asked_number = self->value_number;
     self->asked_lease = self->lease.id;
+    /* A put may be applied although no response arrives. */
+    if (want == CLIENT_ENTRY_WANTS_PUT && !was_ours(self, self->lease.id)) {
+        self->leases[self->leases_n++ % CLIENT_ENTRY_LEASES] = self->lease.id;
+    }
     return want;
 }
 
@@ -100,12 +114,15 @@ void client_entry_put_done(client_entry_t *self, uint64_t now_us, int64_t revisi
 {
     succeeded(self, now_us);
     self->put_number = self->asked_number;
-    if (self->put_lease != self->asked_lease) {
-        self->put_lease = self->asked_lease;
-        self->leases[self->leases_n++ % CLIENT_ENTRY_LEASES] = self->put_lease;
-    }
+    self->put_lease = self->asked_lease;
+    self->seen_lease = self->asked_lease;
     self->put_revision = revision;
     client_entry_step(self, now_us);
+}
+
+bool client_entry_has_current_lease(const client_entry_t *self)
+{
+    return self->put_lease != 0 && self->put_lease == self->lease.id;
 }
 
 static void put_again(client_entry_t *self)
@@ -115,23 +132,14 @@ static void put_again(client_entry_t *self)
     self->again++;
 }
 
-static bool was_ours(const client_entry_t *self, int64_t lease)
-{
-    for (size_t i = 0; i < CLIENT_ENTRY_LEASES; i++) {
-        if (self->leases[i] == lease) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void client_entry_looked(client_entry_t *self, uint64_t now_us, bool exists, int64_t lease,
                          slice_t value)
 {
     succeeded(self, now_us);
-    bool is_ours =
-        exists && lease == self->put_lease && slice_equal(value, bytes_slice(self->value));
+    bool is_ours = exists && lease == self->put_lease && client_entry_has_current_lease(self) &&
+                   slice_equal(value, bytes_slice(self->value));
     bool is_anothers = exists && lease != 0 && !was_ours(self, lease);
+    self->seen_lease = exists && !is_anothers ? lease : 0;
     /* Deleted, written over by hand, or of a restored backup. */
     bool is_lost = self->state == CLIENT_ENTRY_THERE && !is_ours && !is_anothers;
     bool is_free_again = self->state == CLIENT_ENTRY_TAKEN && !is_anothers;

@@ -35,8 +35,9 @@ typedef struct {
     uint64_t put_number;   /* of the value that was put last */
     int64_t put_lease;     /* under which lease that was */
     int64_t put_revision;  /* at which revision */
+    int64_t seen_lease;    /* that the key had at the last put or look if it is ours, or else 0 */
     int64_t leases
-        [CLIENT_ENTRY_LEASES]; /* that the key was put under, the newest overwrites the oldest */
+        [CLIENT_ENTRY_LEASES]; /* that a put was sent with, the newest overwrites the oldest */
     size_t leases_n;           /* in all */
     uint64_t look_us;          /* when to look at the key */
     uint64_t pause_us;         /* between two looks */
@@ -62,6 +63,8 @@ client_lease_want_t client_entry_want_lease(client_entry_t *self, uint64_t now_u
 /* For the key. */
 client_entry_want_t client_entry_want(client_entry_t *self, uint64_t now_us);
 void client_entry_put_done(client_entry_t *self, uint64_t now_us, int64_t revision);
+/* Returns whether the last successful put has used the lease that is being renewed. */
+bool client_entry_has_current_lease(const client_entry_t *self);
 /* What was found; lease 0: none. */
 void client_entry_looked(client_entry_t *self, uint64_t now_us, bool exists, int64_t lease,
                          slice_t value);

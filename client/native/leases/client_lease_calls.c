@@ -57,21 +57,38 @@ static bool has_history_changed(client_lease_calls_t *self, const client_session
     return seen != self->history_changes;
 }
 
-/* A lost lease and the previous one are revoked too, because the last history may have been an empty cluster that
+/* A lost lease and the previous one are retired too, because the last history may have been an empty cluster that
  * preceded the restored one. */
-bool client_lease_calls_abandon_if_history_changed(client_lease_calls_t *self,
-                                                   client_session_t *session, uint64_t now_us)
+bool client_lease_calls_retire_if_history_changed(client_lease_calls_t *self,
+                                                  client_session_t *session, uint64_t now_us)
 {
     if (!has_history_changed(self, session)) {
         return false;
     }
-    revoke_abandoned(session, self->lease->previous_id, now_us);
-    revoke_abandoned(session, self->lease->id, now_us);
+    self->retired[0] = self->lease->previous_id;
+    self->retired[1] = self->lease->id;
     if (self->lease->id) {
         cancel(self, session, now_us);
         client_lease_abandon(self->lease);
     }
     return true;
+}
+
+void client_lease_calls_revoke_retired(client_lease_calls_t *self, client_session_t *session,
+                                       uint64_t now_us)
+{
+    for (size_t i = 0; i < sizeof self->retired / sizeof *self->retired; i++) {
+        revoke_abandoned(session, self->retired[i], now_us);
+        self->retired[i] = 0;
+    }
+}
+
+bool client_lease_calls_abandon_if_history_changed(client_lease_calls_t *self,
+                                                   client_session_t *session, uint64_t now_us)
+{
+    bool has_changed = client_lease_calls_retire_if_history_changed(self, session, now_us);
+    client_lease_calls_revoke_retired(self, session, now_us);
+    return has_changed;
 }
 
 void client_lease_calls_doubt_if_history_changed(client_lease_calls_t *self,

@@ -17,6 +17,7 @@ typedef struct {
     client_denial_t denial;
     const client_session_t *session; /* of the last request */
     uint64_t history_changes;        /* the session's, as last seen */
+    int64_t retired[2];              /* leases that are still to be revoked; 0: none */
     client_call_t call;
 } client_lease_calls_t;
 
@@ -28,6 +29,12 @@ void client_lease_calls_deinit(client_lease_calls_t *self, client_session_t *ses
  * owner of a lease that stands for a claim, such as a lock, calls this first in each turn. */
 bool client_lease_calls_abandon_if_history_changed(client_lease_calls_t *self,
                                                    client_session_t *session, uint64_t now_us);
+/* The same in two steps, for an owner that moves its key to a new lease in between. A retired lease counts as lost and
+ * is not renewed, so it expires if it is never revoked. */
+bool client_lease_calls_retire_if_history_changed(client_lease_calls_t *self,
+                                                  client_session_t *session, uint64_t now_us);
+void client_lease_calls_revoke_retired(client_lease_calls_t *self, client_session_t *session,
+                                       uint64_t now_us);
 /* The alternative for a lease with the application's data, which stays: it is UNSURE until the next renewal. */
 void client_lease_calls_doubt_if_history_changed(client_lease_calls_t *self,
                                                  const client_session_t *session);

@@ -35,6 +35,7 @@ typedef enum {
     IF_UNCHANGED, /* it has the revision that this instance last wrote or read */
     IF_OWN_LEASE,
     IF_OTHER_LEASE, /* or it does not exist */
+    IF_SEEN_LEASE,  /* it has entry.seen_lease; a missing key has the lease 0 */
 } condition_t;
 
 struct client_registration {
@@ -264,7 +265,7 @@ static void on_put_done(client_registration_t *self, const client_call_t *call, 
 {
     bool is_written =
         self->condition == IF_ANYTHING || wire_get_u64(call->answer, PB_TXN_RESPONSE_SUCCEEDED);
-    if (!is_written && self->condition == IF_UNCHANGED) {
+    if (!is_written && self->condition != IF_OTHER_LEASE) {
         client_entry_put_refused(&self->entry, now_us);
         return;
     }
@@ -333,7 +334,8 @@ static void write_replacement(const client_registration_t *self, condition_t con
     if (condition == IF_UNCHANGED) {
         buf_field_u64(&inner, PB_COMPARE_MOD_REVISION, (uint64_t)self->entry.put_revision);
     } else {
-        buf_field_u64(&inner, PB_COMPARE_LEASE, (uint64_t)self->entry.lease.id);
+        int64_t lease = condition == IF_SEEN_LEASE ? self->entry.seen_lease : self->entry.lease.id;
+        buf_field_u64(&inner, PB_COMPARE_LEASE, (uint64_t)lease);
     }
     buf_field_bytes(out, PB_TXN_REQUEST_COMPARE, buf_slice(&inner));
     buf_clear(&inner);
@@ -348,8 +350,9 @@ static void write_replacement(const client_registration_t *self, condition_t con
  * was read. A condition needs permission to read the key, so an instance that could not see requests never appears. */
 static condition_t choose_condition(const client_registration_t *self)
 {
+    /* A drain overrides an operator's requests and restores a lost key, but never replaces another process. */
     if (self->phase != SERVING) {
-        return IF_ANYTHING;
+        return IF_SEEN_LEASE;
     }
     bool is_known = self->has_key && self->entry.put_lease == self->entry.lease.id;
     if (client_follow_replaces(&self->follow) || is_amending(self) ||
@@ -442,14 +445,19 @@ static bool all_have_seen(slice_t answer, int64_t revision)
     return rc == WIRE_END && known > 0 && known < SUBSCRIBERS_MAX;
 }
 
+/* After a refused put, the entry is THERE until the key has been read, but put_revision is that of an older value. */
+static bool has_written_value(const client_entry_t *entry)
+{
+    return entry->state == CLIENT_ENTRY_THERE && entry->put_number == entry->value_number;
+}
+
 static void on_subscribers_done(client_call_t *call, uint64_t now_us)
 {
     client_registration_t *self = call->owner;
     self->subscribers_asked = false;
     self->subscribers_us = now_us + SUBSCRIBERS_US;
     client_call_refusal(call, self->subscribers_refusal);
-    bool is_known = self->entry.state == CLIENT_ENTRY_THERE;
-    if (self->phase == DRAINING && is_known && call->code == GRPC_OK &&
+    if (self->phase == DRAINING && has_written_value(&self->entry) && call->code == GRPC_OK &&
         all_have_seen(call->answer, self->entry.put_revision)) {
         end_drain(self, now_us);
     }
@@ -473,7 +481,7 @@ static void ask_subscribers(client_registration_t *self, client_session_t *sessi
 static bool may_ask_subscribers(const client_registration_t *self)
 {
     return self->phase == DRAINING && !self->subscribers_asked && is_instance(self) &&
-           self->entry.state == CLIENT_ENTRY_THERE;
+           has_written_value(&self->entry);
 }
 
 /* ---- time ---- */
@@ -481,12 +489,16 @@ static bool may_ask_subscribers(const client_registration_t *self)
 void client_registration_step(client_registration_t *self, client_session_t *session,
                               uint64_t now_us)
 {
-    if (client_lease_calls_abandon_if_history_changed(&self->lease_calls, session, now_us)) {
+    if (client_lease_calls_retire_if_history_changed(&self->lease_calls, session, now_us)) {
         client_session_cancel(session, &self->key_call, now_us);
     }
     client_entry_step(&self->entry, now_us);
     if (self->phase == DRAINING && now_us >= self->drain_until_us) {
         end_drain(self, now_us);
+    }
+    /* A restored key has a retired lease, and would disappear with it until the next put. */
+    if (self->phase == LEAVING || client_entry_has_current_lease(&self->entry)) {
+        client_lease_calls_revoke_retired(&self->lease_calls, session, now_us);
     }
     if (self->last_value && self->entry.state == CLIENT_ENTRY_REMOVING && self->entry.lease.id) {
         ask_last(self, session, now_us);

@@ -8,7 +8,8 @@
  * has seen the revision of that value, nobody has to be waited for. Subscribers that do not announce themselves
  * cannot be known: as long as there is no known one, the whole window is waited. Leaving revokes the lease, which
  * removes the key. With `outlasts_drain`, that waits for client_registration_leave, and the key is kept as in a drain
- * until then. After a change of history, the instance registers again with a new lease. */
+ * until then. A drain never replaces the key of another process. After a change of history, the instance moves its key
+ * to a new lease, and then revokes the old one. */
 #pragma once
 
 #include "client/native/connection/client_session.h"

@@ -183,6 +183,21 @@ def test_instances_and_shards_start_again_with_new_leases(site, directory):
         site.world.wait_for_revocation(lease)
 
 
+def test_instances_stay_listed_while_they_replace_their_leases(site):
+    python = site.quoral.Client(site.member.native, credentials=site.cluster.credentials("root"))
+    resources.defer(python.close)
+    python.service("work", "p:1", instance="python", ttl=TTL_S)
+    site.world.service("run", "--name=work", "--addr=c:1", "--instance=c", "--ttl=%d" % TTL_S, "--", "sleep", "1d")
+    wait_until("both are registered", lambda: site.world.names("/services/work/") == {"c", "python"})
+    before = site.world.keys("/services/")
+    site.save("keep-revision")
+    site.stop()
+    site.restore("keep-revision")
+    for kv in before:
+        site.world.wait_for_revocation(kv.lease)
+    assert [kv.create_revision for kv in site.world.keys("/services/")] == [kv.create_revision for kv in before]
+
+
 @pytest.mark.parametrize("command, message", [
     ("-- sh -c", "^Warning: a restore has given the lock to an earlier holder"),
     pytest.param("", "^Error: session expired", marks=pytest.mark.hunt)], ids=["command", "no_command"])

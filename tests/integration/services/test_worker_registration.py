@@ -180,3 +180,21 @@ def test_only_an_unused_worker_with_the_default_window_leaves_early(launcher, ki
         assert worker in busy or left_s[worker] >= (IDLE_S if worker in unused else WINDOW_S)
         assert worker.program.wait() == 0
         assert ("ends its drain early" in worker.program.read()) == (worker in unused)
+
+
+@scenario(callers=SOCKET)
+def test_a_draining_worker_leaves_its_name_to_its_successor(service):
+    """With its long TTL, the old worker has not noticed the successor when its drain begins."""
+    old = service.worker(drain=1)
+    socket = plain_caller(zmq.REQ, old)
+    socket.send_string("hold")
+    old.wait_for_start("hold")
+    address = old.address()
+    service.worker(instance=old.instance)
+    wait_until("the successor has the name", lambda: old.address() != address)
+    taken = service.world.keys(old.key)
+    old.terminate()
+    old.release()
+    assert socket.recv_string() == "hold"
+    assert old.program.wait() == 0
+    assert service.world.keys(old.key) == taken

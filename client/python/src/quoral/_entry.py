@@ -39,7 +39,8 @@ class Entry:
         self.value = b""
         self.value_number = self.put_number = 0  # counts calls of `set`; its value at the last successful put
         self.put_lease = self.put_revision = 0
-        self.leases: Deque[int] = deque(maxlen=LEASES)
+        self.seen_lease = 0  # the key's lease at the last put or read if it is one of `leases`, or else 0
+        self.leases: Deque[int] = deque(maxlen=LEASES)  # those with which a put was sent
         self.check_at, self.pause = 0.0, ttl / CHECKS_PER_TTL
         self.pending = NOTHING
         self.pending_number = self.pending_lease = 0
@@ -49,6 +50,11 @@ class Entry:
     @property
     def is_removing(self) -> bool:
         return self.state >= EntryState.REMOVING
+
+    @property
+    def has_current_lease(self) -> bool:
+        """Whether the last successful put has used the lease that is being renewed."""
+        return self.put_lease != 0 and self.put_lease == self.lease.id
 
     def set(self, value: bytes) -> None:
         """Sets the value that the key should have."""
@@ -83,6 +89,8 @@ class Entry:
         if not kind or now < self.retry_at:
             return NOTHING
         self.pending, self.pending_number, self.pending_lease = kind, self.value_number, self.lease.id
+        if kind == PUT and self.lease.id not in self.leases:  # a put may be applied although no response arrives
+            self.leases.append(self.lease.id)
         return kind
 
     def _succeeded(self, now: float) -> None:
@@ -91,9 +99,7 @@ class Entry:
     def put_done(self, now: float, revision: int) -> None:
         self._succeeded(now)
         self.put_number, self.put_revision = self.pending_number, revision
-        if self.put_lease != self.pending_lease:
-            self.put_lease = self.pending_lease
-            self.leases.append(self.put_lease)
+        self.put_lease = self.seen_lease = self.pending_lease
         self.step(now)
 
     def _put_again(self) -> None:
@@ -103,8 +109,9 @@ class Entry:
     def checked(self, now: float, exists: bool, lease: int = 0, value: bytes = b"") -> None:
         """Handles the result of reading the key."""
         self._succeeded(now)
-        is_ours = exists and lease == self.put_lease and value == self.value
+        is_ours = exists and lease == self.put_lease and self.has_current_lease and value == self.value
         is_anothers = exists and lease != 0 and lease not in self.leases
+        self.seen_lease = 0 if is_anothers else lease
         if self.state == EntryState.THERE and is_anothers:
             self.state = EntryState.TAKEN
         elif self.state == EntryState.THERE and not is_ours:  # deleted, overwritten, or restored from a backup

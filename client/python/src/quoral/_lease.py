@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import enum
 import math
-from typing import List, Optional
+from typing import List, Optional, Tuple
 
 from . import _pb, _stall, _wire
 from ._call import Call, backoff
@@ -66,6 +66,7 @@ class LeaseKeeper:
         self.refused = Refusal()
         self.is_releasing = False
         self.id = self.previous_id = 0
+        self._retired: Tuple[int, ...] = ()  # leases that are still to be revoked
         self.is_overdue = False  # `release` has stopped waiting, and `send_due` must pass the revocation on
         self.history_changes = 0  # the session's, as last seen
         self._stalls = _stall.Stalls()  # the session's, from the first request on
@@ -121,19 +122,29 @@ class LeaseKeeper:
         return seen != self.history_changes
 
     def abandon_if_history_changed(self, session: Session, now: float) -> bool:
-        """Returns whether the history has changed since the last call. If so, the lease counts as lost, and is revoked.
+        """Returns whether the history has changed since the last call. If so, the lease is lost, and is revoked."""
+        has_changed = self.retire_if_history_changed(session, now)
+        self.revoke_retired(session, now)
+        return has_changed
 
-        A lost lease and the previous one are revoked too, because the last history may have been an empty cluster that
+    def retire_if_history_changed(self, session: Session, now: float) -> bool:
+        """Like `abandon_if_history_changed`, but the owner calls `revoke_retired` after it has moved its key.
+
+        A lost lease and the previous one are retired too, because the last history may have been an empty cluster that
         preceded the restored one.
         """
         if not self._has_history_changed(session):
             return False
-        revoke_abandoned(session, self.previous_id, now)
-        revoke_abandoned(session, self.id, now)
+        self._retired = (self.previous_id, self.id)
         if self.id:
             self.drop(session, now)
             self.state = LeaseState.RELEASED if self.is_releasing else LeaseState.LOST
         return True
+
+    def revoke_retired(self, session: Session, now: float) -> None:
+        retired, self._retired = self._retired, ()
+        for lease in retired:
+            revoke_abandoned(session, lease, now)
 
     # ---- requests ----
 

@@ -4,7 +4,8 @@ While the instance serves, Entry keeps it registered. Draining starts by writing
 Announced subscribers have keys under `subscribers`, whose values are the decimal revisions that they have seen.
 Draining ends once all of them have seen that write; if there are none, it lasts for the whole window. Leaving revokes
 the lease, which deletes the key. With `outlasts_drain`, that waits for `leave`, and the key is kept as in a drain until
-then. After a change of history, the instance registers again with a new lease.
+then. A drain never replaces the key of another process. After a change of history, the instance moves its key to a new
+lease, and then revokes the old one.
 """
 
 from __future__ import annotations
@@ -111,6 +112,11 @@ class Registration:
 
     # ---- the key ----
 
+    def _has_lease(self, lease: int) -> bytes:
+        """Returns a comparison of the key's lease, which is 0 if the key is missing."""
+        return (_wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_LEASE) + _wire.delimited(_pb.COMPARE_KEY, self.key)
+                + _wire.number(_pb.COMPARE_LEASE, lease))
+
     def _condition(self) -> bytes:
         """Returns the comparison on which the next put depends, or b"".
 
@@ -118,8 +124,9 @@ class Registration:
         condition needs permission to read the key, so an instance that could not see requests never appears.
         """
         entry, is_instance = self.entry, bool(self.subscribers)
+        # A drain overrides an operator's requests and restores a lost key, but never replaces another process.
         if self.phase != SERVING:
-            return b""
+            return self._has_lease(entry.seen_lease)
         is_known = self._has_key and entry.put_lease == entry.lease.id
         if self.follow.replaces or self._is_amending() or (is_instance and is_known):
             return (_wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_MOD)
@@ -127,9 +134,7 @@ class Registration:
                     + _wire.number(_pb.COMPARE_MOD_REVISION, entry.put_revision))
         if is_instance:
             # Another put may create the key first: an earlier one with an unknown outcome, or a retry of this one.
-            return (_wire.number(_pb.COMPARE_RESULT, _pb.COMPARE_RESULT_NOT_EQUAL)
-                    + _wire.number(_pb.COMPARE_TARGET, _pb.COMPARE_TARGET_LEASE)
-                    + _wire.delimited(_pb.COMPARE_KEY, self.key) + _wire.number(_pb.COMPARE_LEASE, entry.lease.id))
+            return _wire.number(_pb.COMPARE_RESULT, _pb.COMPARE_RESULT_NOT_EQUAL) + self._has_lease(entry.lease.id)
         return b""
 
     def _send_key_request(self, session: Session, now: float) -> None:
@@ -139,7 +144,7 @@ class Registration:
         if not kind:
             return
         compare = self._condition() if kind == _entry.PUT else b""
-        repeats = _wire.Message(compare).number(_pb.COMPARE_TARGET) == _pb.COMPARE_TARGET_LEASE
+        repeats = _wire.Message(compare).number(_pb.COMPARE_RESULT) == _pb.COMPARE_RESULT_NOT_EQUAL
         put = (_wire.delimited(_pb.PUT_REQUEST_KEY, self.key) + _wire.delimited(_pb.PUT_REQUEST_VALUE, self.entry.value)
                + _wire.number(_pb.PUT_REQUEST_LEASE, self.entry.lease.id))
         if compare:
@@ -216,9 +221,13 @@ class Registration:
 
     # ---- subscribers ----
 
+    def _has_written_value(self) -> bool:
+        """After a refused put, the entry is THERE until the key has been read, but `put_revision` is outdated."""
+        return self.entry.state == EntryState.THERE and self.entry.put_number == self.entry.value_number
+
     def _may_poll_subscribers(self) -> bool:
         return bool(self.phase == DRAINING and not self.subscribers_call and self.subscribers
-                    and self.entry.state == EntryState.THERE)
+                    and self._has_written_value())
 
     def _poll_subscribers(self, session: Session, now: float) -> None:
         body = _native.interval(self.subscribers, False) + _wire.number(_pb.RANGE_REQUEST_LIMIT, SUBSCRIBERS_MAX)
@@ -235,18 +244,21 @@ class Registration:
         except _wire.Malformed:
             return
         revisions = [int(text) if text.isdigit() and len(text) <= 18 else 0 for text in seen]
-        if (self.phase == DRAINING and self.entry.state == EntryState.THERE and not call.error
+        if (self.phase == DRAINING and self._has_written_value() and not call.error
                 and 0 < len(revisions) < SUBSCRIBERS_MAX and min(revisions) >= self.entry.put_revision):
             self._end_drain(now)
 
     # ---- timers ----
 
     def step(self, session: Session, now: float) -> None:
-        if self.entry.lease.abandon_if_history_changed(session, now) and self.key_call:
+        if self.entry.lease.retire_if_history_changed(session, now) and self.key_call:
             session.cancel(self.key_call, now)
         self.entry.step(now)
         if self.phase == DRAINING and now >= self.drain_until:
             self._end_drain(now)
+        # A restored key has a retired lease, and would disappear with it until the next put.
+        if self.phase == LEAVING or self.entry.has_current_lease:
+            self.entry.lease.revoke_retired(session, now)
         if self.entry.state != EntryState.ABSENT:
             self.entry.lease.send_due(session, now)
         if self.is_held:

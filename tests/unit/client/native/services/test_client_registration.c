@@ -37,6 +37,7 @@ typedef struct {
     bool ignores_txns;
     bool hides_puts;        /* it applies them, but reports an unknown outcome */
     char revoked_value[64]; /* of the key, when a revocation has removed it */
+    int64_t revoked;        /* the last lease that was */
     bool is_write_only;     /* the user may not read the key, so a comparison is denied too */
     bool holds_write;       /* it keeps the next write in `held` and does not respond */
     buf_t held;
@@ -96,7 +97,7 @@ static void keep_alive(rig_t *rig, uint64_t call, slice_t body)
     etcdserverpb__lease_keep_alive_request__free_unpacked(request, NULL);
 }
 
-static void revoke(rig_t *rig, uint64_t call)
+static void revoke(rig_t *rig, uint64_t call, slice_t body)
 {
     Etcdserverpb__LeaseRevokeResponse answer = ETCDSERVERPB__LEASE_REVOKE_RESPONSE__INIT;
     if (rig->overloads > 0) {
@@ -105,8 +106,9 @@ static void revoke(rig_t *rig, uint64_t call)
         return;
     }
     memcpy(rig->revoked_value, rig->value, sizeof rig->value);
-    rig->value[0] = rig->key_lease == rig->lease ? '\0' : rig->value[0];
-    rig->lease = 0;
+    rig->revoked = (int64_t)wire_get_u64(body, PB_LEASE_REVOKE_REQUEST_ID);
+    rig->value[0] = rig->key_lease == rig->revoked ? '\0' : rig->value[0];
+    rig->lease = rig->lease == rig->revoked ? 0 : rig->lease;
     say_message(rig, NATIVE_DONE, call, &answer.base);
 }
 
@@ -145,8 +147,8 @@ static void txn(rig_t *rig, uint64_t call, slice_t body)
     assert_true(is_by_lease || compare->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD);
     Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
     Etcdserverpb__TxnResponse answer = ETCDSERVERPB__TXN_RESPONSE__INIT;
-    answer.succeeded = rig->value[0] && (is_by_lease ? compare->lease == rig->key_lease
-                                                     : compare->mod_revision == rig->key_revision);
+    answer.succeeded = is_by_lease ? compare->lease == (rig->value[0] ? rig->key_lease : 0)
+                                   : rig->value[0] && compare->mod_revision == rig->key_revision;
     answer.succeeded ^= compare->result == ETCDSERVERPB__COMPARE__COMPARE_RESULT__NOT_EQUAL;
     if (!answer.succeeded || store(rig, call, request->success[0]->request_put)) {
         header.revision = rig->revision;
@@ -225,7 +227,7 @@ static void serve(rig_t *rig, const native_message_t *got, slice_t body)
     } else if (slice_equal(method, slice_str("etcdserverpb.Lease/LeaseKeepAlive"))) {
         keep_alive(rig, call, body);
     } else if (slice_equal(method, slice_str("etcdserverpb.Lease/LeaseRevoke"))) {
-        revoke(rig, call);
+        revoke(rig, call, body);
     } else if (rig->is_write_only && (is_txn || is_range)) {
         say(rig, NATIVE_DONE, call, GRPC_PERMISSION_DENIED, slice_str("etcdserver: permission denied"));
     } else if (rig->holds_write && (is_txn || is_put)) {
@@ -371,12 +373,47 @@ TEST(it_stays_registered)
     end(&rig);
 }
 
+static void change_history(rig_t *rig)
+{
+    rig->history_id++;
+    client_session_broken(rig->session, client_session_link(rig->session).number, "down",
+                          rig->now_us);
+    run(rig, 2 * 1000000);
+}
+
+TEST(leaving_revokes_the_old_lease_even_if_the_key_was_not_moved)
+{
+    rig_t rig = registered_rig();
+    rig.ignores_txns = true;
+    change_history(&rig);
+    assert_string_equal(rig.value, "ready");
+    client_registration_leave(rig.registration, rig.now_us);
+    settle(&rig);
+    assert_string_equal(rig.value, "");
+    end(&rig);
+}
+
+TEST(a_drain_moves_a_restored_key_that_it_has_not_seen)
+{
+    rig_t rig = registered_rig();
+    client_registration_drain(rig.registration, slice_str("draining"), 60000000, rig.now_us);
+    settle(&rig);
+    rig.value[0] = '\0';
+    rig.is_forbidden = true;
+    run(&rig, TTL_S * 1000000);
+    snprintf(rig.value, sizeof rig.value, "draining");
+    rig.is_forbidden = false;
+    change_history(&rig);
+    assert_string_equal(rig.value, "draining");
+    assert_int_equal(rig.key_lease, 2);
+    end(&rig);
+}
+
 TEST(it_registers_again_with_a_new_lease_when_the_history_changes)
 {
     rig_t rig = registered_rig();
-    rig.history_id++;
-    client_session_broken(rig.session, client_session_link(rig.session).number, "down", rig.now_us);
-    run(&rig, 2 * 1000000);
+    change_history(&rig);
+    assert_int_equal(rig.revoked, 1);
     assert_int_equal(rig.key_lease, 2);
     assert_string_equal(rig.value, "ready");
     assert_int_equal(client_registration_again(rig.registration), 1);
@@ -442,6 +479,52 @@ TEST(who_finds_another_in_its_place_waits)
     rig.value[0] = '\0';
     run(&rig, TTL_S * 1000000 / 3);
     assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_PRESENT);
+    end(&rig);
+}
+
+TEST(a_drain_does_not_replace_a_successor)
+{
+    for (int is_reading = 0; is_reading < 2; is_reading++) {
+        rig_t rig = registered_rig();
+        rig.key_lease = 4711;
+        if (is_reading) { /* the response arrives after the drain has begun */
+            rig.now_us += TTL_S * 1000000 / 3;
+            client_registration_step(rig.registration, rig.session, rig.now_us);
+        }
+        client_registration_drain(rig.registration, slice_str("draining"), 5000000, rig.now_us);
+        run(&rig, 4999999);
+        assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
+        run(&rig, 1);
+        assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_LEFT);
+        assert_string_equal(rig.value, "ready");
+        assert_int_equal(rig.puts, 1);
+        end(&rig);
+    }
+}
+
+TEST(a_drain_replaces_a_first_put_with_an_unknown_outcome)
+{
+    rig_t rig = new_rig();
+    rig.hides_puts = true;
+    client_registration_set(rig.registration, slice_str("ready"));
+    settle(&rig);
+    rig.hides_puts = false;
+    client_registration_drain(rig.registration, slice_str("draining"), 5000000, rig.now_us);
+    settle(&rig);
+    assert_string_equal(rig.value, "draining");
+    end(&rig);
+}
+
+TEST(subscribers_cannot_confirm_a_drain_whose_put_was_refused)
+{
+    rig_t rig = registered_rig();
+    rig.subscribers_n = 1;
+    snprintf(rig.subscribers[0], sizeof rig.subscribers[0], "%d", (int)rig.revision);
+    rig.key_lease = 0; /* overwritten by hand */
+    client_registration_drain(rig.registration, slice_str("draining"), 5000000, rig.now_us);
+    run(&rig, 1000000);
+    assert_string_equal(rig.value, "draining");
+    assert_int_equal(client_registration_state(rig.registration), CLIENT_REGISTRATION_DRAINING);
     end(&rig);
 }
 
