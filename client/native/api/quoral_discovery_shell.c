@@ -419,6 +419,17 @@ static void mind_fleet(quoral_discovery_t *self, uint64_t now_us, uint64_t *dead
     }
 }
 
+/* Until the cache has reloaded after a change of history, the announced revision is one of the old history. A restored
+ * cluster may reuse it for a drain that this subscriber has not seen. */
+static void retract_old_revision(quoral_discovery_t *self)
+{
+    if (self->announced > 0 && !self->object.is_dead &&
+        !client_cache_has_reached(client_feed_cache(client_cache_feed(self->cache)),
+                                  self->announced)) {
+        announce(self, 0);
+    }
+}
+
 /* Logs why the server refuses the announcement, once for each reason. */
 static void log_refusal(quoral_discovery_t *self)
 {
@@ -454,6 +465,7 @@ bool client_discoveries_turn(void *object, uint64_t now_us, uint64_t *deadline_u
     log_skipped(self, now_us);
     mind_fleet(self, now_us, deadline_us);
     if (self->announcement) {
+        retract_old_revision(self);
         client_registration_step(self->announcement, session, now_us);
         log_refusal(self);
         uint64_t next_us = client_registration_deadline(self->announcement, now_us);

@@ -4,6 +4,7 @@ Also tests how a wait for a lock ends. Every TTL is longer than a test, so nothi
 """
 
 import asyncio
+import ctypes
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 
@@ -196,6 +197,26 @@ def test_instances_stay_listed_while_they_replace_their_leases(site):
     for kv in before:
         site.world.wait_for_revocation(kv.lease)
     assert [kv.create_revision for kv in site.world.keys("/services/")] == [kv.create_revision for kv in before]
+
+
+def test_a_discovery_announces_no_revision_of_the_old_history(site):
+    """The user in the backup may not read the instances, so the discovery cannot reload."""
+    site.root("role", "grant-permission", "app", "readwrite", "/subscribers/work/", "--prefix")
+    site.save("keep-revision")
+    site.root("role", "grant-permission", "app", "read", "/services/work/", "--prefix")
+    site.root("put", "lost", "write")
+    client = site.connect(lock_clients.C)
+    discovery = client.new("discovery", "new", client.client, b"work", None)
+    revision = wait_until("it has loaded", lambda: client.call("discovery_revision", ctypes.c_int64, discovery))
+    client.call("discovery_announce", None, discovery, ctypes.c_int64(revision))
+
+    def announced():
+        return int(wait_until("it is announced", lambda: site.world.keys("/subscribers/work/"))[0].value)
+
+    assert announced() == revision
+    site.stop()
+    site.restore("keep-revision")
+    assert announced() == 0
 
 
 @pytest.mark.parametrize("command, message", [
