@@ -84,7 +84,10 @@ static int report(const locked_run_t *self, watchdog_result_t result, bool was_l
                          : session->renewer.gone ? "the lease has expired or was revoked"
                                                  : "the lease could not be renewed";
     if (result.has_fired) {
-        fprintf(session->cli->err, "Warning: %s, so the command was stopped\n", reason);
+        fprintf(session->cli->err,
+                "Warning: %s, so the command was stopped; a higher --ttl outlasts a longer outage, "
+                "and --stop-when-lost=false lets the command finish without the lock\n",
+                reason);
     }
     int code = exit_code(self, result);
     was_lost |= session->holding.lost || session->renewer.gone;

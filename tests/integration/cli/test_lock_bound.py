@@ -59,7 +59,7 @@ def test_command_is_stopped_when_its_key_is_deleted(member, ctl):
     member.kill()
     member.start()
     ctl("del", key)
-    holder.expect("^Warning: the lock's key was deleted, so the command was stopped$")
+    holder.expect("^Warning: the lock's key was deleted, so the command was stopped; .*--ttl.*--stop-when-lost=false")
     assert holder.wait() != 0
 
 
