@@ -69,6 +69,8 @@ def debian_root(release):
         run("debootstrap", "--foreign", "--variant=minbase", release, str(draft),
             *os.environ.get("QUORAL_DEBIAN_MIRROR", "").split(), timeout=docker_engine.BUILD_S)
         draft.rename(root)
+    if (root / "proc").is_symlink():  # in a container, debootstrap links it to /proc, which is a loop inside the root
+        (root / "proc").unlink()
     return root, []
 
 
