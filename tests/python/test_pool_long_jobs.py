@@ -194,6 +194,7 @@ class Streams(unittest.TestCase):
             if has_piece:
                 rig.tell(request, PIECE)
         rig.core.step(rig.now + 7)
+        self.assertLessEqual(rig.core.reply_time, 2)
         self.assertIn("sent no further piece within 2 s", request.error.text)
 
     def test_deadline_is_suspended_until_the_credit_is_positive(self):

@@ -387,7 +387,7 @@ class PoolCore(Dispatcher):
             self._fail(request, Code.DEADLINE_EXCEEDED, why, now)
 
     def _timed_out(self, worker: Worker, request: Request, now: float) -> None:
-        seconds = request.deadline - request.moved_at
+        seconds = min(request.deadline - request.moved_at, request.timeout)  # a pause of this process does not count
         self._measure(seconds)
         # Unless a later request has overtaken this one, it probably waited at a worker that took more than it can do.
         if request.position > 1 and not request.has_begun and worker.answered_sent_at <= request.moved_at:
