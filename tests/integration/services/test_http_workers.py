@@ -288,11 +288,11 @@ def test_statuses_and_codes_follow_the_table(world, url, quoral):
 
 @pytest.mark.hunt
 def test_large_bodies_and_slow_readers_get_errors(world, url):
-    # libzmq answers no heartbeat while it encrypts a frame, so with CURVE the result would depend on the CPU time.
-    start_worker(world, QUORAL_SECURE_WORKERS="false")
+    start_worker(world)
     assert call(url, itertools.repeat(bytes(MIB), 70)).startswith("413 RESOURCE_EXHAUSTED false ")
     endless = raw("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffff\r\n") + " or self.raw('x' * 7 * 10**7)"
-    assert re.match("502 RESOURCE_EXHAUSTED true .* 64 MiB", call(url, endless))
+    with pytest.raises(ConnectionResetError):  # it is a stream, and its chunk is incomplete
+        call(url, endless)
     unread = [send(url, "'x' * (60 << 20)").getresponse()]
     while unread[-1].status == 200 and len(unread) < 20:
         unread.append(send(url, "'x' * (60 << 20)").getresponse())
