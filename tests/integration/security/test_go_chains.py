@@ -106,7 +106,10 @@ def classify(case, libssl_accepts, error):
     if is_alone or traits[1:] == [NEEDS_EXCEPTION]:
         is_listed = any(reason in case["error"] for reason in reasons)
     else:  # traits that are harmless alone can add up to a listed one
-        is_listed = openssl_accepts or reasons or re.search("constraint|cannot parse|invalid policies", case["error"])
+        errors = "constraint|cannot parse|invalid policies|IPv4-mapped"
+        if any(re.search("as the anchor|cross-signer", trait) for trait in traits):  # a sent certificate is unused
+            errors += "|failed to parse"
+        is_listed = openssl_accepts or reasons or re.search(errors, case["error"])
     return "only Go refuses" if is_listed else "WRONG: Go refuses it"
 
 
