@@ -236,11 +236,13 @@ def test_an_overdue_job_of_a_router_frees_its_slot_despite_pings(world, pool, qu
 
 
 @pytest.mark.hunt
-def test_a_job_without_a_deadline_does_not_hold_a_router_forever(world, pool, quoral):
-    start(world, "ROUTER")
-    with pytest.raises(quoral.Error, match="did not reply in time"):
-        pool.request(b"None", math.inf)
-    assert pool.request(b"[b'next']") == b"next"
+def test_a_canceled_job_without_a_deadline_does_not_hold_a_router_forever(world, pool):
+    worker = start(world, "ROUTER")
+    ignored = pool.submit(b"print('ignored')", math.inf)
+    worker.expect("^ignored")
+    assert ignored.cancel()
+    assert pool.request(b"[b'next']", math.inf) == b"next"
+    worker.expect("did not reply in time")
 
 
 def test_an_overdue_job_of_a_rep_keeps_the_only_slot(world, pool, quoral):
