@@ -33,7 +33,10 @@ CLIENTS = 6  # at a time
 CLIENT_BYTES = 1536 << 20  # a client that has buffered more of its responses is ended
 STORE_BYTES = 800 << 20  # a larger store is emptied, or its quota would soon refuse all writes
 LEASE_TTL_S = 20
-BACKLOG_CPU_S = 10  # more than deleting a full store takes
+BACKLOG_CPU_S = 10
+# A long run fills the store to several times the memory. The applier's CPU time then includes paging, and deleting the
+# store once can take most of BACKLOG_CPU_S.
+PAGING_BACKLOG_CPU_S = 60
 
 
 def allocated_bytes(process):
@@ -97,6 +100,7 @@ def holding_lease(clients):
 def clean_up(admin):
     status = admin.call("Maintenance/Status", rpc.StatusRequest(), timeout=2)
     if status.dbSizeInUse > STORE_BYTES:
+        admin.call("KV/Range", rpc.RangeRequest(key=b"/app/leased"), timeout=10)  # waits for a delete that timed out
         deleted = admin.call("KV/DeleteRange", rpc.DeleteRangeRequest(**careless.ALL), timeout=10)
         admin.call("KV/Compact", rpc.CompactionRequest(revision=deleted.header.revision), timeout=10)
 
@@ -112,7 +116,7 @@ def cpu_s(process, name):
 
 
 class Backlogs:
-    """Measures the work that a committed entry waits for in the applier's CPU time, which other load cannot inflate."""
+    """Measures the work that a committed entry waits for in the applier's CPU time, which other load inflates less."""
 
     def __init__(self):
         self.awaited = {}  # process -> an index, and the CPU time when it was first awaited
@@ -132,10 +136,10 @@ class Backlogs:
             else:  # raftIndex comes from the applier, so it also stands still during a stall
                 self.awaited[process] = max(status.raftIndex, status.raftAppliedIndex + 1), cpu_s(process, "applier")
 
-    def assert_short(self):
+    def assert_short(self, bound_s=BACKLOG_CPU_S):
         print("the longest backlog took %.1f s of CPU time" % self.longest_s)
         assert any(since_s for _, since_s in self.awaited.values()), "no applier was measured"
-        assert self.longest_s < BACKLOG_CPU_S, "an applier has stalled"
+        assert self.longest_s < bound_s, "an applier has stalled"
 
 
 class Crowd:
@@ -271,7 +275,7 @@ def test_no_member_is_killed(build, new_cluster, seed, scale, security):
     for member in members:
         member.wait_ready(10 * support.PATIENCE_S)
     assert_hashes_agree(admins)
-    backlogs.assert_short()
+    backlogs.assert_short(scale(BACKLOG_CPU_S, hunt=PAGING_BACKLOG_CPU_S))
     crowd.assert_members_live()
     for member in members:
         assert member.wait_for_log("set the memory budget")["memory-budget-bytes"] == 256 << 20
