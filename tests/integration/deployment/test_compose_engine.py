@@ -46,7 +46,8 @@ def test_readme_builds_the_image_without_asking_a_registry(build, directory):
     use_private_engine()
     run(DOCKER_DIR + "/image-root", directory + "/image", build.programs)
     os.mkdir(directory + "/docker")
-    shutil.copy(DOCKER_DIR + "/compose.yaml", directory + "/docker")
+    for name in "compose.yaml", "compose.secure.yaml":
+        shutil.copy(os.path.join(DOCKER_DIR, name), directory + "/docker")
     stages = pathlib.Path(DOCKER_DIR, "Dockerfile").read_text("utf-8")
     pathlib.Path(directory, "docker/Dockerfile").write_text(
         "FROM scratch AS build\nCOPY image /image\n" + stages[stages.index("FROM scratch"):], "utf-8")
@@ -57,8 +58,8 @@ def test_readme_builds_the_image_without_asking_a_registry(build, directory):
     assert shown in type_block(repair)
     # Nothing listens in the engine's own network, so the error shows the request.
     assert "127.0.0.1:5000/v2/quoral" in type_block(
-        "! QUORAL_IMAGE=127.0.0.1:5000/quoral docker compose -f docker/compose.yaml up -d --no-build")
-    type_block("docker compose -f docker/compose.yaml down -t 0")
+        "! QUORAL_IMAGE=127.0.0.1:5000/quoral docker compose -f docker/compose.secure.yaml up -d --no-build")
+    type_block("docker compose -f docker/compose.secure.yaml down -t 0")
 
 
 def test_project_is_deployed_upgraded_after_a_rebuild_and_rolled_back(build, directory):
