@@ -71,6 +71,8 @@ else()
     hunt_test(sim.join_full_disks $<TARGET_FILE:sim> --first @SEED@ --seeds 90 --join --full-disks --pipelines)
     hunt_test(sim.programs $<TARGET_FILE:sim> --first @SEED@ --seeds 3000 --programs)
     hunt_test(sim.join_programs $<TARGET_FILE:sim> --first @SEED@ --seeds 2000 --join --programs)
+    # Each of their seeds takes about a second, and the hunt runs more searches than there are cores.
+    set_tests_properties(hunt.sim.programs hunt.sim.join_programs PROPERTIES TIMEOUT 14400)
     hunt_test(sim.join $<TARGET_FILE:sim> --first @SEED@ --seeds 600 --join)
     hunt_test(sim.join_long $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --join --seconds 120)
     hunt_test(sim.join_scenarios $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --scenario each)
