@@ -74,7 +74,7 @@ else()
     # Each of their seeds takes about a second, and the hunt runs more searches than there are cores.
     set_tests_properties(hunt.sim.programs hunt.sim.join_programs PROPERTIES TIMEOUT 14400)
     hunt_test(sim.join $<TARGET_FILE:sim> --first @SEED@ --seeds 600 --join)
-    hunt_test(sim.join_long $<TARGET_FILE:sim> --first @SEED@ --seeds 100 --join --seconds 120)
+    hunt_test(sim.join_long $<TARGET_FILE:sim> --first @SEED@ --seeds 150 --join --seconds 120)
     hunt_test(sim.join_scenarios $<TARGET_FILE:sim> --first @SEED@ --seeds 200 --scenario each)
     hunt_test(sim.join_founding $<TARGET_FILE:sim> --first @SEED@ --seeds 500 --scenario troubled_founding)
     hunt_test(sim.join_changes $<TARGET_FILE:sim> --first @SEED@ --seeds 300 --scenario troubled_changes)
