@@ -148,5 +148,9 @@ bool api_serve_reads(api_t *self)
     size_t keys = start_new_reads(self, &has_held_calls);
     take_turns(self, LIMIT_TURN_KEYS - (keys < LIMIT_TURN_KEYS / 2 ? keys : LIMIT_TURN_KEYS / 2),
                &has_held_calls);
+    if (memory_is_exhausted(self->cfg.memory)) {
+        /* Waiting responses must not keep the views that these reads have used (view.h). */
+        core->responses.check_us = self->now_us;
+    }
     return has_held_calls;
 }

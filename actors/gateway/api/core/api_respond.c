@@ -8,7 +8,8 @@
  *
  * A view keeps memtables and deleted files alive. A slow response therefore moves to the newest view every few seconds,
  * and reads its revision from there. Only a compaction past that revision makes it stay on an old view, and only then
- * is its time limited. Both times are much shorter while memory is scarce. */
+ * is its time limited. Both times are much shorter while memory is scarce. While it is exhausted, all responses move
+ * after every turn with reads, for the reason that core/view.h gives. */
 #include "actors/gateway/api/core/respond.h"
 
 #include <assert.h>
@@ -172,6 +173,15 @@ static void end_for_memory(api_t *self, call_t *call)
 {
     metrics_add(self->metrics, METRIC_MEMORY_REFUSALS, 1);
     end(self, call, api_error_code(API_BUSY), api_error_text(API_BUSY));
+}
+
+bool api_refuse_if_exhausted(api_t *self, call_t *call)
+{
+    if (call->local || !memory_is_exhausted(self->cfg.memory)) {
+        return false;
+    }
+    api_refuse(self, call);
+    return true;
 }
 
 /* ---- slices ---- */
@@ -429,6 +439,15 @@ void api_stream_hold(api_t *self, call_t *call, size_t bytes)
     read_memory_hold(&self->core->responses.memory, call, bytes);
 }
 
+/* If all the streams that wait kept such keys, none of them would ever get the memory to continue. */
+void api_stream_wait(api_t *self, call_t *call, size_t key_bytes)
+{
+    if (key_bytes > self->core->responses.memory.part_bytes && !call->local &&
+        memory_room(self->cfg.memory) == 0) {
+        api_refuse(self, call);
+    }
+}
+
 void api_stream_send(api_t *self, call_t *call, bytes_t **message_p)
 {
     read_memory_yield(&self->core->responses.memory, call);
@@ -511,13 +530,14 @@ static void check_slow_responses(api_t *self)
     responses_t *all = &self->core->responses;
     all->check_us = self->now_us + CHECK_US;
     bool is_low = memory_is_low(self->cfg.memory);
+    bool is_exhausted = memory_is_exhausted(self->cfg.memory);
     api_response_t *next = NULL;
     for (api_response_t *response = LIST_FIRST(&all->list); response; response = next) {
         next = LIST_NEXT(response, link);
         /* A move makes a count start over, so a response that is running keeps its view longer. */
         bool waits = response->call->phase != PHASE_READING;
-        if (self->now_us < response->moved_us + (waits && is_low ? CHECK_US : MOVE_US) ||
-            !api_can_read(self)) {
+        uint64_t stay_us = is_exhausted ? 0 : waits && is_low ? CHECK_US : MOVE_US;
+        if (self->now_us < response->moved_us + stay_us || !api_can_read(self)) {
             continue;
         }
         int rc = api_refresh_view(self);

@@ -24,6 +24,10 @@ size_t api_small_response_bytes(const api_t *self, const call_t *call);
 /* What a slice counts against LIMIT_TURN_KEYS. Large values count by their size. */
 size_t api_slice_cost(size_t keys, size_t copied_bytes);
 
+/* For a read that is about to use an old view (view.h), or to keep iterators until its next slice. Returns true if the
+ * call has ended. Its client sees the same overload as if the call had arrived now. */
+bool api_refuse_if_exhausted(api_t *self, call_t *call);
+
 /* ---- server streams ----
  *
  * A stream that has to wait must hold no view. Its `read` hook runs again when it may continue. */
@@ -33,6 +37,8 @@ size_t api_slice_cost(size_t keys, size_t copied_bytes);
 size_t api_stream_next(api_t *self, call_t *call);
 /* Reports the memory that the message under construction uses. */
 void api_stream_hold(api_t *self, call_t *call, size_t bytes);
+/* For a stream that has to wait, and keeps a key to continue from. Ends the call if memory is too short for that. */
+void api_stream_wait(api_t *self, call_t *call, size_t key_bytes);
 /* Sends a message, and takes the reference. */
 void api_stream_send(api_t *self, call_t *call, bytes_t **message_p);
 /* Ends the call successfully once the client has taken most of its messages. Until then they count as its memory. */

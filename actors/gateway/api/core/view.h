@@ -1,6 +1,10 @@
 /* view: one snapshot of the store together with the head read from it, so that "is it applied",
  * "is it compacted" and header.revision can never disagree with the data.
- * Pure; counted references within one gateway's thread. Keeps its store open. */
+ * Pure; counted references within one gateway's thread. Keeps its store open.
+ *
+ * An old view reads through an iterator that lives as long as the view (store/kv/kv_leveldb_view.c). Once it has been
+ * near long keys, that iterator keeps megabytes of copies, and closing the reader's own iterators does not free them.
+ * While memory is exhausted, reads must therefore give up their old views instead of reading from them. */
 #pragma once
 
 #include "actors/runtime/metrics.h"

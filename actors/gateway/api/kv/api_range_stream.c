@@ -115,6 +115,7 @@ void api_range_stream_read(api_t *self, call_t *call)
     }
     job->chunk_bytes = api_stream_next(self, call);
     if (job->chunk_bytes == 0) {
+        api_stream_wait(self, call, job->next_key.len);
         return;
     }
     if (job->revision == 0) {
@@ -192,6 +193,7 @@ static void end_chunk(api_t *self, call_t *call)
     if (job->chunk_bytes == 0) {
         close_cursor(job);
         buf_deinit(&job->out);
+        api_stream_wait(self, call, job->next_key.len);
     }
 }
 
@@ -228,6 +230,9 @@ static void shrink_sorted_chunk(api_t *self, call_t *call)
 
 size_t api_range_stream_slice(api_t *self, call_t *call)
 {
+    if (api_refuse_if_exhausted(self, call)) {
+        return 1;
+    }
     range_job_t *job = call->state;
     int64_t in_chunk = mvcc_cursor_emitted(job->cursor) - job->cursor_emitted;
     int64_t wanted = job->by_chunk ? LIMIT_RANGE_SLICE_KEYS : job->chunk_keys - in_chunk;

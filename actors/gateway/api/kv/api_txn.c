@@ -327,6 +327,8 @@ void api_txn_read(api_t *self, call_t *call)
     job->comparison =
         (mvcc_comparison_t){.reader = job->view->reader, .txn = txn_request(job->txn)};
     api_read_activate(self, call);
+    /* A flood that waited for its first slices would keep hundreds of old views (core/view.h). */
+    (void)api_txn_slice(self, call);
 }
 
 static void respond(api_t *self, call_t *call, branch_t branch)
@@ -377,6 +379,10 @@ size_t api_txn_slice(api_t *self, call_t *call)
         return api_response_slice(self, call);
     }
     const txn_job_t *job = call->state;
+    /* On the current view, pause_comparing limits the comparisons that keep iterators. */
+    if (job->view != self->view && api_refuse_if_exhausted(self, call)) {
+        return 1;
+    }
     size_t rows_left = LIMIT_RANGE_SLICE_KEYS;
     if (job->write) {
         measure_slice(self, call, &rows_left);

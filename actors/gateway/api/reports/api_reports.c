@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/reports/api_reports.h"
+#include "actors/gateway/api/core/respond.h"
 #include "actors/gateway/api/reports/suspects.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
@@ -326,6 +327,9 @@ size_t api_applied_slice(api_t *self, call_t *call)
                                          LIMIT_RANGE_SLICE_KEYS / 10,
                                          .bytes = LIMIT_RANGE_SLICE_BYTES};
     applied_job_t *job = call->state;
+    if (job->view != self->view && api_refuse_if_exhausted(self, call)) {
+        return 1;
+    }
     if (!job->knows_suspects) {
         return scan_suspects(self, call);
     }
@@ -344,9 +348,12 @@ size_t api_applied_slice(api_t *self, call_t *call)
         api_broken(self, rc);
     } else if (job->count > LIMIT_INSTANCES_ASKED) {
         api_fail(self, call, API_BUSY);
-    } else if (api_may_keep(self, call, job->names.len + job->count * sizeof *job->instances) &&
-               rc == 0) {
-        end_scan(self, call);
+    } else if (api_may_keep(self, call, job->names.len + job->count * sizeof *job->instances)) {
+        if (rc == 0) {
+            end_scan(self, call);
+        } else {
+            (void)api_refuse_if_exhausted(self, call);
+        }
     }
     return LIMIT_RANGE_SLICE_KEYS;
 }

@@ -479,6 +479,49 @@ TEST(stalled_lists_of_long_keys_leave_room_for_other_work)
     assert_true(memory_room(&rig->memory) > MEMORY_LIGHT_BYTES);
 }
 
+/* Returns a stream that waits for its client, after a chunk that ends with a key of this length. */
+static uint64_t stall_stream_after_key(api_rig_t *rig, size_t key_len)
+{
+    static char key[6000], value[2000];
+    memset(key, 0, sizeof key);
+    api_rig_put(rig, memset(key, 'm', key_len), memset(value, 'v', sizeof value - 1));
+    fill(rig, 'n', 10, 100);
+    Etcdserverpb__RangeRequest request = range_of("m", "o");
+    uint64_t call = ask(rig, METHOD_RANGE_STREAM, &request);
+    rig->memory.overhead = BUDGET * 5 / 8;
+    api_rig_serve(rig);
+    assert_int_equal(rig->calls[call].count, 1);
+    return call;
+}
+
+TEST(a_stream_may_not_wait_with_a_long_key_while_memory_is_short)
+{
+    api_rig_t *rig = *state;
+    expect_failure(rig, stall_stream_after_key(rig, 5000), GRPC_UNKNOWN, "too many requests");
+}
+
+TEST(a_stream_may_wait_with_a_short_key_while_memory_is_short)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = stall_stream_after_key(rig, 500);
+    read_all(rig, call, call);
+    assert_int_equal(streamed_keys(rig, call), 11);
+}
+
+TEST(a_stream_gives_up_its_view_when_memory_is_exhausted)
+{
+    api_rig_t *rig = *state;
+    fill(rig, 's', 10000, 1);
+    Etcdserverpb__RangeRequest request = range_of("s", "t");
+    request.revision = KEYS; /* its first chunk has to skip all these keys */
+    uint64_t call = ask(rig, METHOD_RANGE_STREAM, &request);
+    api_rig_turn(rig);
+    assert_false(rig->calls[call].finished);
+    rig->memory.overhead = BUDGET * 3 / 4;
+    api_rig_turn(rig);
+    expect_failure(rig, call, GRPC_UNKNOWN, "too many requests");
+}
+
 TEST(one_sort_may_take_the_memory_that_other_work_does_not_need)
 {
     const size_t mibs[][2] = {{128, 32}, {256, 64}, {320, 128}, {512, 256}, {2048, 256}};
@@ -520,6 +563,29 @@ TEST(old_views_are_released_early_while_memory_is_short)
     rig->memory.overhead = BUDGET * 3 / 4;
     wait_seconds(rig, 1);
     expect_failure(rig, call, GRPC_ABORTED, "too slowly");
+}
+
+/* No time passes, because a few turns among long keys can fill the rest of the memory with the views' iterators. */
+TEST(responses_leave_their_old_views_at_once_while_memory_is_exhausted)
+{
+    api_rig_t *rig = *state;
+    uint64_t fast = list(rig, "k", "l");
+    read_all(rig, fast, fast);
+    uint64_t last = 0;
+    for (rig->connection = 1; rig->connection <= 5; rig->connection++) {
+        last = list(rig, "k", "l");
+        api_rig_serve(rig);
+        api_rig_put(rig, "a", "b");
+    }
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_OPEN_READS), 5);
+    rig->memory.overhead = BUDGET * 3 / 4;
+    api_rig_read(rig, last);
+    api_rig_serve(rig);
+    assert_int_equal(metrics_get(&rig->metrics, METRIC_OPEN_READS), 1);
+    read_all(rig, fast + 1, last);
+    for (uint64_t call = fast + 1; call <= last; call++) {
+        expect_keys(rig, call, KEYS);
+    }
 }
 
 TEST(a_waiting_sort_releases_its_memory_when_that_is_exhausted)

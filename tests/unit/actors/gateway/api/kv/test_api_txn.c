@@ -720,6 +720,59 @@ TEST(a_postponed_comparison_continues_when_the_one_before_it_is_canceled)
     expect_one_proposal(rig);
 }
 
+TEST(queued_comparisons_keep_no_old_views_while_memory_is_low)
+{
+    api_rig_t *rig = *state;
+    put_large_values(rig);
+    rig->memory.limit = 256 << 20;
+    rig->memory.allocated = 128 << 20;
+    for (int turn = 0; turn < 5; turn++) {
+        for (int i = 0; i < 20; i++) {
+            api_rig_send(rig, api_rig_begin(rig, METHOD_TXN), comparing(2, "a", "m"));
+        }
+        api_rig_turn(rig);
+        api_rig_put(rig, "z", "1");
+    }
+    assert_in_range(metrics_get(&rig->metrics, METRIC_OPEN_READS), 1, 2);
+}
+
+TEST(a_comparison_gives_up_its_old_view_when_memory_is_exhausted)
+{
+    api_rig_t *rig = *state;
+    put_large_values(rig);
+    rig->memory.limit = 256 << 20;
+    uint64_t call = run(rig, comparing(COMPARES_MAX, "a", "m"));
+    rig->memory.allocated = 191 << 20;
+    api_rig_put(rig, "z", "1");
+    api_rig_turn(rig);
+    api_rig_turn(rig);
+    api_rig_expect_open(rig, call);
+    rig->memory.allocated = 192 << 20;
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, call, API_TOO_MANY_REQUESTS);
+    core_test_expect_nothing(&rig->core);
+}
+
+TEST(a_short_read_only_transaction_waits_while_memory_is_exhausted)
+{
+    api_rig_t *rig = *state;
+    api_rig_put(rig, "a", "1");
+    rig->memory.limit = 256 << 20;
+    txn_request_t *request = txn(NOTHING, NOTHING);
+    uint64_t call = api_rig_begin(rig, METHOD_TXN);
+    api_rig_send(rig, call, request);
+    rig->memory.allocated = 192 << 20;
+    api_rig_serve(rig);
+    api_rig_put(rig, "a", "2");
+    api_rig_serve(rig);
+    api_rig_expect_open(rig, call);
+    rig->memory.allocated = 0;
+    rig->core.now_us += MEMORY_RETRY_US;
+    api_rig_serve(rig);
+    assert_true(api_rig_call(rig, call)->finished);
+    assert_int_equal(api_rig_call(rig, call)->code, GRPC_OK);
+}
+
 /* Each request has 2 KiB, so together they would count as light. Unpacked, they are several times as large. */
 enum { WAITING_CALLS = 12, WAITING_COMPARES = COMPARES_MAX };
 

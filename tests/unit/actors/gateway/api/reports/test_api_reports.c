@@ -95,6 +95,31 @@ static void answer(api_rig_t *rig, uint64_t req_id, const int64_t *revisions, si
 
 FIXTURE(setup, teardown)
 
+TEST(a_long_scan_ends_when_memory_is_exhausted)
+{
+    api_rig_t *rig = *state;
+    for (int i = 0; i < 3000; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "%d", i);
+        register_instance(rig, name, ONE, 0);
+    }
+    rig->memory.limit = 256 << 20;
+    uint64_t call = ask(rig, 3, (char *)(uintptr_t) "/config/x", 1000);
+    api_rig_expect_open(rig, call);
+    rig->memory.allocated = 192 << 20;
+    api_rig_turn(rig);
+    api_rig_expect_error(rig, call, API_TOO_MANY_REQUESTS);
+}
+
+TEST(a_short_scan_continues_while_memory_is_exhausted)
+{
+    api_rig_t *rig = *state;
+    register_instance(rig, "a", ONE, LEASE);
+    rig->memory.overhead = rig->memory.limit = 256 << 20;
+    api_rig_expect_open(rig, ask(rig, 2, (char *)(uintptr_t) "/config/x", 1000));
+    expect_request(rig, 1);
+}
+
 TEST(the_response_lists_each_instance)
 {
     api_rig_t *rig = *state;
