@@ -222,6 +222,7 @@ int store_records_open(store_t *self, const kv_leveldb_cfg_t *cfg)
         .path = self->path,
         .file_bytes = cfg->record_file_bytes,
         .memory_bytes = cfg->memory_bytes,
+        .memory = self->memory,
         .buffer_bytes = buffer_bytes_max(self),
         .disk_space = disk_space_of,
         .is_read_only = self->mirror != NULL,

@@ -14,6 +14,7 @@
 
 #include <stdatomic.h>
 
+#include "base/memory/memory_budget.h"
 #include "store/io/disk_space.h"
 #include "store/io/io.h"
 #include "store/kv_results.h"
@@ -46,9 +47,10 @@ typedef struct {
     io_t *io;
     const char *path;    /* an existing directory; unrelated files in it are ignored */
     uint64_t file_bytes; /* the size at which a file is finished; 0 for the default */
-    /* The memory that the process and its page cache may use; 0 means unlimited. A larger log expects its gets to
-     * miss the cache, and asks the disk for exactly the row. */
+    /* The memory that the process and its page cache may use; 0 means unlimited. A log that does not fit beside the
+     * process expects its gets to miss the cache, and asks the disk for exactly the row. */
     uint64_t memory_bytes;
+    const memory_budget_t *memory; /* tells how much the process uses; may be NULL */
     bool is_read_only; /* no file is changed or opened for writing until record_log_make_writable */
     /* called while reclaiming; NULL means unlimited */
     disk_space_t (*disk_space)(const char *path);

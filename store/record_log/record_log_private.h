@@ -46,7 +46,8 @@ struct record_log {
     size_t buffer_bytes;
     disk_space_t (*disk_space)(const char *path);
     uint64_t memory_bytes;
-    _Atomic(record_requested_t *) requested; /* NULL until the log outgrows memory_bytes */
+    const memory_budget_t *memory;
+    _Atomic(record_requested_t *) requested; /* NULL until the log outgrows the page cache */
 
     pthread_mutex_t update_lock; /* held while a new set is being built */
     pthread_mutex_t lock;        /* guards the fields up to `marks`; held only briefly */

@@ -466,6 +466,7 @@ int record_log_open(record_log_t **self_p, const record_log_cfg_t *cfg, const re
     log->file_bytes = cfg->file_bytes ? cfg->file_bytes : LIMIT_RECORD_FILE_BYTES;
     log->buffer_bytes = cfg->buffer_bytes ? cfg->buffer_bytes : LIMIT_RECORD_BUFFER_BYTES;
     log->memory_bytes = cfg->memory_bytes ? cfg->memory_bytes : UINT64_MAX;
+    log->memory = cfg->memory;
     log->set = record_set_copy(NULL);
     int failed = pthread_mutex_init(&log->lock, NULL);
     failed = failed ? failed : pthread_mutex_init(&log->update_lock, NULL);

@@ -44,9 +44,12 @@ static int damaged(const record_log_view_t *self, const record_file_t *file)
 
 /* ---- gets ---- */
 
+/* The page cache gets only what the process leaves. An eighth is set aside for LevelDB's tables, the program and the
+ * kernel's own memory, because a log that is just too large already makes each miss evict hundreds of rows. */
 static bool exceeds_memory(const record_log_t *log)
 {
-    return atomic_load_explicit(&log->bytes, memory_order_relaxed) > log->memory_bytes;
+    uint64_t bytes = atomic_load_explicit(&log->bytes, memory_order_relaxed);
+    return bytes + memory_used(log->memory) > log->memory_bytes - log->memory_bytes / 8;
 }
 
 /* Returns whether the row's last page is missing from a small table of recent requests, and adds it. The table spares

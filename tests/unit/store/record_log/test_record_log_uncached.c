@@ -16,6 +16,7 @@ static struct {
     io_ops_t ops;
     record_log_t *log;
     record_log_end_t end;
+    memory_budget_t memory;
     uint64_t read_bytes, requested_bytes;
     int read_error;
     bool garbles_reads;
@@ -58,8 +59,11 @@ static void open_with_rows(uint64_t memory_bytes)
     rig.ops.read = watched_read;
     rig.ops.read_ahead = watched_read_ahead;
     rig.io.ops = &rig.ops;
-    record_log_cfg_t cfg = {
-        .io = &rig.io, .path = rig.path, .file_bytes = FILE_BYTES, .memory_bytes = memory_bytes};
+    record_log_cfg_t cfg = {.io = &rig.io,
+                            .path = rig.path,
+                            .file_bytes = FILE_BYTES,
+                            .memory_bytes = memory_bytes,
+                            .memory = &rig.memory};
     assert_int_equal(record_log_open(&rig.log, &cfg, &rig.end, &error), 0);
     uint8_t *value = xmalloc(HUGE_BYTES);
     for (uint64_t row = 1; row <= ROWS; row++) {
@@ -176,6 +180,18 @@ TEST(a_log_that_fits_in_memory_requests_nothing)
     record_log_view_t *view = record_log_view_new(rig.log);
     assert_int_equal(requested_by_get(view, 5), 0);
     assert_false(is_cold(view, 6));
+    finish(&view);
+}
+
+TEST(a_log_requests_its_rows_while_the_process_needs_their_memory)
+{
+    open_with_rows(64 << 20);
+    record_log_view_t *view = record_log_view_new(rig.log);
+    rig.memory.allocated = (64 << 20) - (int64_t)record_log_bytes(rig.log) - (1 << 20);
+    assert_true(requested_by_get(view, 5) >= size_of(5));
+    assert_true(is_cold(view, 6));
+    rig.memory.allocated = 32 << 20;
+    assert_int_equal(requested_by_get(view, 7), 0);
     finish(&view);
 }
 
