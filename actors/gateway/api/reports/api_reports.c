@@ -348,12 +348,9 @@ size_t api_applied_slice(api_t *self, call_t *call)
         api_broken(self, rc);
     } else if (job->count > LIMIT_INSTANCES_ASKED) {
         api_fail(self, call, API_BUSY);
-    } else if (api_may_keep(self, call, job->names.len + job->count * sizeof *job->instances)) {
-        if (rc == 0) {
-            end_scan(self, call);
-        } else {
-            (void)api_refuse_if_exhausted(self, call);
-        }
+    } else if (api_may_keep(self, call, job->names.len + job->count * sizeof *job->instances) &&
+               rc == 0) {
+        end_scan(self, call);
     }
     return LIMIT_RANGE_SLICE_KEYS;
 }

@@ -95,16 +95,19 @@ static void answer(api_rig_t *rig, uint64_t req_id, const int64_t *revisions, si
 
 FIXTURE(setup, teardown)
 
-TEST(a_long_scan_ends_when_memory_is_exhausted)
+TEST(a_scan_gives_up_its_old_view_when_memory_is_exhausted)
 {
     api_rig_t *rig = *state;
-    for (int i = 0; i < 3000; i++) {
+    for (int i = 0; i < 1550; i++) { /* they take five turns */
         char name[16];
         snprintf(name, sizeof name, "%d", i);
-        register_instance(rig, name, ONE, 0);
+        register_instance(rig, name, "no instance", 0); /* so the scan itself needs no memory */
     }
     rig->memory.limit = 256 << 20;
     uint64_t call = ask(rig, 3, (char *)(uintptr_t) "/config/x", 1000);
+    api_rig_expect_open(rig, call);
+    api_rig_put(rig, "a", "b");
+    api_rig_turn(rig);
     api_rig_expect_open(rig, call);
     rig->memory.allocated = 192 << 20;
     api_rig_turn(rig);
