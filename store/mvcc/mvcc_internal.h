@@ -262,6 +262,7 @@ mvcc_cursor_t *mvcc_cursor_new_at(const kv_reader_t *reader, const mvcc_head_t *
                                   const mvcc_range_t *range, mvcc_position_t at);
 /* False if the cursor refers to values that it could not find again through `reader`. */
 bool mvcc_cursor_can_move(const mvcc_cursor_t *self, const kv_reader_t *reader);
+bool mvcc_cursor_is_counting(const mvcc_cursor_t *self); /* false for NULL */
 /* Frees the scan's iterators. The next step opens new ones. */
 void mvcc_cursor_close_walk(mvcc_cursor_t *self);
 /* Continues on a newer reader, which must have the rows that the cursor needs. */

@@ -49,7 +49,9 @@ static int damaged(const record_log_view_t *self, const record_file_t *file)
 static bool exceeds_memory(const record_log_t *log)
 {
     uint64_t bytes = atomic_load_explicit(&log->bytes, memory_order_relaxed);
-    return bytes + memory_used(log->memory) > log->memory_bytes - log->memory_bytes / 8;
+    uint64_t budget = log->memory ? log->memory->limit : 0; /* follows a limit that was raised */
+    uint64_t limit = budget > log->memory_bytes ? budget : log->memory_bytes;
+    return bytes + memory_used(log->memory) > limit - limit / 8;
 }
 
 /* Returns whether the row's last page is missing from a small table of recent requests, and adds it. The table spares

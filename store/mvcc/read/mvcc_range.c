@@ -512,6 +512,11 @@ bool mvcc_cursor_can_move(const mvcc_cursor_t *self, const kv_reader_t *reader)
     return !holds_values && mvcc_rest_move(&rest, reader);
 }
 
+bool mvcc_cursor_is_counting(const mvcc_cursor_t *self)
+{
+    return self && (self->counter || mvcc_cursor_is_counting(self->measurer));
+}
+
 void mvcc_cursor_close_walk(mvcc_cursor_t *self)
 {
     if (self->walk.current.len) { /* it may have passed many deleted keys since the last live one */

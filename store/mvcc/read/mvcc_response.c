@@ -115,6 +115,12 @@ bool mvcc_response_move(mvcc_response_t *self, const kv_reader_t *reader, const 
     return true;
 }
 
+bool mvcc_response_is_counting(const mvcc_response_t *self)
+{
+    return mvcc_cursor_is_counting(self->read.cursor) ||
+           mvcc_cursor_is_counting(self->measured_cursor);
+}
+
 void mvcc_response_close_iterators(mvcc_response_t *self)
 {
     if (self->read.cursor) {

@@ -61,6 +61,8 @@ void mvcc_response_share_pin(mvcc_response_t *self, const mvcc_response_t *pinne
  * slices. It releases the pinned snapshot. Returns false and changes nothing if `head` is older, if it is
  * compacted beyond what is still to be read, or while a sort by value is in progress. */
 bool mvcc_response_move(mvcc_response_t *self, const kv_reader_t *reader, const mvcc_head_t *head);
+/* Returns true if it is in the middle of a count, which a move would start over. */
+bool mvcc_response_is_counting(const mvcc_response_t *self);
 /* Frees memory between slices. The read continues more slowly, especially if the store has changed since its view was
  * taken (kv_leveldb_view.c). A count keeps its iterators, because it would have to start over. */
 void mvcc_response_close_iterators(mvcc_response_t *self);

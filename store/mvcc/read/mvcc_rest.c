@@ -70,6 +70,11 @@ bool mvcc_rest_move(mvcc_rest_t *self, const kv_reader_t *reader)
     if (self->len == 0) {
         return true;
     }
+    /* Views of one store share their mappings. Verifying a large row again would make each move as slow as a read. */
+    if (mvcc_log_row_peek(reader, (kv_place_t){0}, self->at, &row) == 0 &&
+        (self->is_compressed ? row.compressed : row.wire).data == self->stored.data) {
+        return true;
+    }
     if (mvcc_log_row_get(reader, self->at, &row) || row.wire.len < self->len) {
         return false;
     }

@@ -18,5 +18,5 @@ void mvcc_rest_begin(mvcc_rest_t *self, buf_t *out, uint32_t field, slice_t key,
 /* Appends up to *bytes_left more bytes. Returns 0 if nothing is left, MVCC_MORE_WORK, or KV_ECORRUPT. */
 int mvcc_rest_append(mvcc_rest_t *self, buf_t *out, size_t *bytes_left)
     __attribute__((warn_unused_result));
-/* Finds the same record through another reader. Returns false if that fails. */
+/* Finds the same record through another reader. Returns false if that fails. The old reader must still exist. */
 bool mvcc_rest_move(mvcc_rest_t *self, const kv_reader_t *reader);

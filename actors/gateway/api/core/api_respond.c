@@ -8,8 +8,8 @@
  *
  * A view keeps memtables and deleted files alive. A slow response therefore moves to the newest view every few seconds,
  * and reads its revision from there. Only a compaction past that revision makes it stay on an old view, and only then
- * is its time limited. Both times are much shorter while memory is scarce. While it is exhausted, all responses move
- * after every turn with reads, for the reason that core/view.h gives. */
+ * is its time limited. Both times are much shorter while memory is scarce. While it is exhausted, responses move after
+ * every turn with reads, for the reason that core/view.h gives. */
 #include "actors/gateway/api/core/respond.h"
 
 #include <assert.h>
@@ -177,7 +177,7 @@ static void end_for_memory(api_t *self, call_t *call)
 
 bool api_refuse_if_exhausted(api_t *self, call_t *call)
 {
-    if (call->local || !memory_is_exhausted(self->cfg.memory)) {
+    if (call->is_own || !memory_is_exhausted(self->cfg.memory)) {
         return false;
     }
     api_refuse(self, call);
@@ -439,11 +439,11 @@ void api_stream_hold(api_t *self, call_t *call, size_t bytes)
     read_memory_hold(&self->core->responses.memory, call, bytes);
 }
 
-/* If all the streams that wait kept such keys, none of them would ever get the memory to continue. */
+/* If all the streams that wait for memory kept long keys, none of them would ever get enough to continue. */
 void api_stream_wait(api_t *self, call_t *call, size_t key_bytes)
 {
-    if (key_bytes > self->core->responses.memory.part_bytes && !call->local &&
-        memory_room(self->cfg.memory) == 0) {
+    if (call->phase == PHASE_MEMORY && key_bytes > self->core->responses.memory.part_bytes &&
+        !call->is_own && memory_room(self->cfg.memory) == 0) {
         api_refuse(self, call);
     }
 }
@@ -525,19 +525,26 @@ static void end_blocker(api_t *self)
     }
 }
 
+/* A move slows a running response down, and makes a count start over. */
+static uint64_t view_lifetime_us(const api_t *self, const api_response_t *response)
+{
+    bool waits = response->call->phase != PHASE_READING;
+    if (memory_is_exhausted(self->cfg.memory) &&
+        (waits || !mvcc_response_is_counting(response->fields))) {
+        return 0;
+    }
+    return waits && memory_is_low(self->cfg.memory) ? CHECK_US : MOVE_US;
+}
+
 static void check_slow_responses(api_t *self)
 {
     responses_t *all = &self->core->responses;
     all->check_us = self->now_us + CHECK_US;
-    bool is_low = memory_is_low(self->cfg.memory);
-    bool is_exhausted = memory_is_exhausted(self->cfg.memory);
     api_response_t *next = NULL;
     for (api_response_t *response = LIST_FIRST(&all->list); response; response = next) {
         next = LIST_NEXT(response, link);
-        /* A move makes a count start over, so a response that is running keeps its view longer. */
-        bool waits = response->call->phase != PHASE_READING;
-        uint64_t stay_us = is_exhausted ? 0 : waits && is_low ? CHECK_US : MOVE_US;
-        if (self->now_us < response->moved_us + stay_us || !api_can_read(self)) {
+        if (self->now_us < response->moved_us + view_lifetime_us(self, response) ||
+            !api_can_read(self)) {
             continue;
         }
         int rc = api_refresh_view(self);

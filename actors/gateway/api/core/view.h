@@ -4,7 +4,7 @@
  *
  * An old view reads through an iterator that lives as long as the view (store/kv/kv_leveldb_view.c). Once it has been
  * near long keys, that iterator keeps megabytes of copies, and closing the reader's own iterators does not free them.
- * While memory is exhausted, reads must therefore give up their old views instead of reading from them. */
+ * While memory is exhausted, responses therefore move to the newest view if they can, and other reads are refused. */
 #pragma once
 
 #include "actors/runtime/metrics.h"

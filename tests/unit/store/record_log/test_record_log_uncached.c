@@ -192,6 +192,9 @@ TEST(a_log_requests_its_rows_while_the_process_needs_their_memory)
     assert_true(is_cold(view, 6));
     rig.memory.allocated = 32 << 20;
     assert_int_equal(requested_by_get(view, 7), 0);
+    rig.memory.limit = 256 << 20;
+    rig.memory.allocated = 128 << 20;
+    assert_int_equal(requested_by_get(view, 8), 0);
     finish(&view);
 }
 

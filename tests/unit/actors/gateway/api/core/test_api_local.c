@@ -1,4 +1,6 @@
 /* How local calls differ from a client's calls. */
+#include <stdio.h>
+
 #include "actors/gateway/api/local_calls.h"
 #include "base/xalloc.h"
 #include "messages/limits.h"
@@ -43,7 +45,8 @@ TEST(a_local_call_is_answered_but_not_counted)
     assert_null(request);
     assert_true(call.id != 0 && received.ends == 0);
     api_rig_serve(rig);
-    assert_true(call.id == 0 && received.messages == 1 && received.ends == 1 && received.code == GRPC_OK);
+    assert_true(call.id == 0 && received.messages == 1 && received.ends == 1 &&
+                received.code == GRPC_OK);
     const rpc_metrics_t *rpc = api_rpc_metrics(rig->api);
     assert_int_equal(rpc->started[METHOD_RANGE], 0);
     assert_int_equal(rpc->received[METHOD_RANGE], 0);
@@ -51,6 +54,52 @@ TEST(a_local_call_is_answered_but_not_counted)
     assert_int_equal(rpc->handled[METHOD_RANGE][GRPC_OK], 0);
     assert_int_equal(rpc->client_count, 0);
     api_rig_free(&rig);
+}
+
+/* Begins a long read of a revision that has no keys. Then memory is exhausted, and each turn has a write. Returns the
+ * read's status. */
+static grpc_code_t read_while_exhausted(method_t method, bool is_own)
+{
+    api_rig_t *rig = api_rig_new_ready();
+    rig->memory.limit = 256 << 20;
+    for (int i = 0; i < 20000; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "k%05d", i);
+        api_rig_put(rig, key, "v");
+    }
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    range.key = rig_text("k");
+    range.range_end = rig_text("l");
+    range.revision = 1;
+    range.count_only = range.serializable = true;
+    uint8_t packed[32];
+    bytes_t *request = bytes_new(packed, etcdserverpb__range_request__pack(&range, packed));
+    received_t received = {0};
+    local_call_t call = {.context = &received, .finish = on_finish, .is_own = is_own};
+    local_call_unary(&call, rig->api, method, &request, rig->core.now_us);
+    api_rig_turn(rig);
+    assert_int_equal(received.ends, 0);
+    rig->memory.allocated = 192 << 20;
+    for (int turn = 0; turn < 100 && received.ends == 0; turn++) {
+        api_rig_put(rig, "a", "b");
+        api_rig_turn(rig);
+    }
+    assert_int_equal(received.ends, 1);
+    api_rig_free(&rig);
+    return received.code;
+}
+
+TEST(a_count_does_not_start_over_in_each_turn_while_memory_is_exhausted)
+{
+    assert_int_equal(read_while_exhausted(METHOD_RANGE, true), GRPC_OK);
+}
+
+/* Each client of an event stream makes such a call. */
+TEST(only_the_member_s_own_streams_continue_while_memory_is_exhausted)
+{
+    assert_int_equal(read_while_exhausted(METHOD_RANGE_STREAM, true), GRPC_OK);
+    assert_int_equal(read_while_exhausted(METHOD_RANGE_STREAM, false),
+                     api_error_code(API_TOO_MANY_REQUESTS));
 }
 
 /* Returns the status of a read whose index is `behind` entries ahead of an applier that never finishes an entry. */
@@ -84,7 +133,8 @@ TEST(a_health_check_passes_during_a_large_entry_only_if_the_applier_makes_progre
 {
     assert_int_equal(read_during_large_entry(CALL_HEALTH_CHECK, 1, true), GRPC_OK);
     assert_int_equal(read_during_large_entry(CALL_HEALTH_CHECK, 1, false), GRPC_UNAVAILABLE);
-    assert_int_equal(read_during_large_entry(CALL_HEALTH_CHECK, LIMIT_APPLY_BACKLOG + 1, true), GRPC_UNAVAILABLE);
+    assert_int_equal(read_during_large_entry(CALL_HEALTH_CHECK, LIMIT_APPLY_BACKLOG + 1, true),
+                     GRPC_UNAVAILABLE);
     assert_int_equal(read_during_large_entry(0, 1, true), GRPC_UNAVAILABLE);
 }
 

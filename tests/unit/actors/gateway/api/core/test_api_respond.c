@@ -479,8 +479,9 @@ TEST(stalled_lists_of_long_keys_leave_room_for_other_work)
     assert_true(memory_room(&rig->memory) > MEMORY_LIGHT_BYTES);
 }
 
-/* Returns a stream that waits for its client, after a chunk that ends with a key of this length. */
-static uint64_t stall_stream_after_key(api_rig_t *rig, size_t key_len)
+/* Returns a stream whose first chunk ends with a key of this length, and which then has `sixteenths` of the budget in
+ * use by others. */
+static uint64_t stream_after_key(api_rig_t *rig, size_t key_len, size_t sixteenths)
 {
     static char key[6000], value[2000];
     memset(key, 0, sizeof key);
@@ -491,19 +492,33 @@ static uint64_t stall_stream_after_key(api_rig_t *rig, size_t key_len)
     rig->memory.overhead = BUDGET * 5 / 8;
     api_rig_serve(rig);
     assert_int_equal(rig->calls[call].count, 1);
+    rig->memory.overhead = BUDGET * sixteenths / 16;
+    api_rig_read(rig, call);
+    api_rig_serve(rig);
     return call;
 }
 
-TEST(a_stream_may_not_wait_with_a_long_key_while_memory_is_short)
+TEST(a_stream_may_not_wait_for_memory_with_a_long_key)
 {
     api_rig_t *rig = *state;
-    expect_failure(rig, stall_stream_after_key(rig, 5000), GRPC_UNKNOWN, "too many requests");
+    expect_failure(rig, stream_after_key(rig, 5000, 11), GRPC_UNKNOWN, "too many requests");
 }
 
-TEST(a_stream_may_wait_with_a_short_key_while_memory_is_short)
+TEST(a_stream_continues_after_a_long_key_if_it_gets_memory)
 {
     api_rig_t *rig = *state;
-    uint64_t call = stall_stream_after_key(rig, 500);
+    uint64_t call = stream_after_key(rig, 5000, 10);
+    read_all(rig, call, call);
+    assert_int_equal(streamed_keys(rig, call), 11);
+}
+
+TEST(a_stream_may_wait_for_memory_with_a_short_key)
+{
+    api_rig_t *rig = *state;
+    uint64_t call = stream_after_key(rig, 500, 11);
+    assert_false(rig->calls[call].finished);
+    rig->memory.overhead = 0;
+    rig->core.now_us += MEMORY_RETRY_US;
     read_all(rig, call, call);
     assert_int_equal(streamed_keys(rig, call), 11);
 }
