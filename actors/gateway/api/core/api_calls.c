@@ -60,6 +60,15 @@ void api_refuse(api_t *self, call_t *call)
     api_fail(self, call, API_TOO_MANY_REQUESTS);
 }
 
+bool api_refuse_if_exhausted(api_t *self, call_t *call)
+{
+    if (call->is_own || !memory_is_exhausted(self->cfg.memory)) {
+        return false;
+    }
+    api_refuse(self, call);
+    return true;
+}
+
 void api_hold(api_t *self, call_t *call, api_share_t share, size_t amount)
 {
     clients_hold(&self->core->clients, call, share, amount);

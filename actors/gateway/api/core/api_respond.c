@@ -175,15 +175,6 @@ static void end_for_memory(api_t *self, call_t *call)
     end(self, call, api_error_code(API_BUSY), api_error_text(API_BUSY));
 }
 
-bool api_refuse_if_exhausted(api_t *self, call_t *call)
-{
-    if (call->is_own || !memory_is_exhausted(self->cfg.memory)) {
-        return false;
-    }
-    api_refuse(self, call);
-    return true;
-}
-
 /* ---- slices ---- */
 
 /* LevelDB's iterators copy the next key of each table, even one outside the range. Beside long keys, every response

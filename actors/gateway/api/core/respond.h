@@ -24,10 +24,6 @@ size_t api_small_response_bytes(const api_t *self, const call_t *call);
 /* What a slice counts against LIMIT_TURN_KEYS. Large values count by their size. */
 size_t api_slice_cost(size_t keys, size_t copied_bytes);
 
-/* For a read that is about to use an old view (view.h), or to keep iterators until its next slice. Returns true if the
- * call has ended. Its client sees the same overload as if the call had arrived now. */
-bool api_refuse_if_exhausted(api_t *self, call_t *call);
-
 /* ---- server streams ----
  *
  * A stream that has to wait must hold no view. Its `read` hook runs again when it may continue. */

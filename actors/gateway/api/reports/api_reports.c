@@ -12,7 +12,6 @@
 #include <stdlib.h>
 
 #include "actors/gateway/api/reports/api_reports.h"
-#include "actors/gateway/api/core/respond.h"
 #include "actors/gateway/api/reports/suspects.h"
 #include "base/wire.h"
 #include "base/xalloc.h"
