@@ -143,7 +143,7 @@ size_t api_request_bytes(const api_t *self);
 /* Fails a call whose client holds too much memory. */
 void api_refuse(api_t *self, call_t *call);
 /* For a read that is about to use an old view (view.h), or to keep iterators until its next slice. Returns true if the
- * call has ended. Its client sees the same overload as if the call had arrived now. */
+ * call has ended with API_TOO_MANY_REQUESTS, which clients do not take for a lasting refusal. */
 bool api_refuse_if_exhausted(api_t *self, call_t *call);
 /* Sets how much of the resource the call holds. The end of the call releases it. */
 void api_hold(api_t *self, call_t *call, api_share_t share, size_t amount);
