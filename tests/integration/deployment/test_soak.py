@@ -6,6 +6,7 @@ A restart hides a leak, so quoral1 is never killed, and the services client and 
 import collections
 import itertools
 import json
+import operator
 import os
 import pathlib
 import re
@@ -35,7 +36,7 @@ SAMPLES_MIN = 20  # a shorter run is still warming up
 # What a process may gain between the third and the last quarter of the run.
 MEMBER_GROWTH_KIB, BRIDGE_GROWTH_KIB, DESCRIPTOR_GROWTH = 1024, 256, 3
 
-Sample = collections.namedtuple("Sample", "rss_kib descriptors caches_kib")
+Sample = collections.namedtuple("Sample", "rss_kib descriptors caches_kib allocated_kib", defaults=[0])
 
 
 class Soak(OwnProject):
@@ -121,9 +122,10 @@ class Soak(OwnProject):
             script += "; busybox wget -qO- %s/metrics" % METRICS
         text = docker("exec", self.container(service), "sh", "-ec", script)
         caches = re.findall(r'(?m)^quoral_memory_bytes\{use="(?:log|store)"\} (\S+)', text)
+        allocated = re.findall(r"(?m)^quoral_memory_used_bytes (\S+)", text)
         rss, descriptors = (int(re.search(name + r":\s+(\d+)", text)[1]) for name in ("RssAnon", "Descriptors"))
-        assert descriptors > 0 and len(caches) == 2 * (service in MEMBERS), text
-        return Sample(rss, descriptors, int(sum(map(float, caches))) // 1024)
+        assert descriptors > 0 and len(caches + allocated) == 3 * (service in MEMBERS), text
+        return Sample(rss, descriptors, *(int(sum(map(float, values))) // 1024 for values in (caches, allocated)))
 
     def finish(self):
         """Stops the writer, and returns the cluster's history as (number, revision)."""
@@ -161,38 +163,42 @@ def compare_with_history(history, acknowledged, received):
 
 
 def growth(samples):
-    """Returns the KiB and the descriptors gained between the third and the last quarter.
+    """Returns the resident KiB, the allocated KiB and the descriptors gained between the third and the last quarter.
 
-    The memtable and the log's cache have bounds, but reach them only late in the run, so they do not count. The
-    heap keeps their largest size after they have shrunk.
+    The memtable and the log's cache have bounds, but reach them only late in the run, so they do not count. After they
+    have shrunk, a member may keep their pages or return them, so only the peaks of resident memory are comparable.
+    Returned pages can hide a leak below that peak, which the allocated memory still shows.
     """
-    peaks = itertools.accumulate((sample.caches_kib for sample in samples), max)
-    memory = [sample.rss_kib - peak for sample, peak in zip(samples, peaks)]
+    rss, descriptors, caches, allocated = zip(*samples)
+    resident = list(map(operator.sub, itertools.accumulate(rss, max), itertools.accumulate(caches, max)))
     quarter = len(samples) // 4
     return [statistics.median(values[-quarter:]) - statistics.median(values[-2 * quarter:-quarter])
-            for values in (memory, [sample.descriptors for sample in samples])]
+            for values in (resident, list(map(operator.sub, allocated, caches)), descriptors)]
 
 
 def find_leaks(series):
     for name in LONG_LIVED:
-        kib, descriptors = growth(series[name])
-        print("%s gained %d KiB and %d descriptors in the last quarter" % (name, kib, descriptors))
-        if kib > (MEMBER_GROWTH_KIB if name in MEMBERS else BRIDGE_GROWTH_KIB) or descriptors > DESCRIPTOR_GROWTH:
+        resident, allocated, descriptors = growth(series[name])
+        print("%s gained %d resident KiB, %d allocated KiB and %d descriptors in the last quarter"
+              % (name, resident, allocated, descriptors))
+        bound = MEMBER_GROWTH_KIB if name in MEMBERS else BRIDGE_GROWTH_KIB
+        if max(resident, allocated) > bound or descriptors > DESCRIPTOR_GROWTH:
             yield name
 
 
 def run_steps(soak, minutes):
     """Prints and returns each service's samples."""
     series, start = collections.defaultdict(list), time.monotonic()
-    print("\nRssAnon in KiB/descriptors; `caches` is the part of quoral1's memory that its store and log hold")
-    print("minute" + "".join("%11s" % name for name in ["caches", *SAMPLED]))
+    print("\nRssAnon in KiB/descriptors; `caches` is the part of quoral1's memory that its store and log hold,")
+    print("and `allocated` is all that it has allocated")
+    print("minute" + "".join("%11s" % name for name in ["caches", "allocated", *SAMPLED]))
     for number, step in enumerate(itertools.chain(["started"], soak.steps())):
         time.sleep(max(0, start + number * STEP_S - time.monotonic()))
         for name in SAMPLED:
             series[name].append(soak.sample(name))
         minute = (time.monotonic() - start) / 60
         cells = "".join("%7d/%-3d" % series[name][-1][:2] for name in SAMPLED)
-        print("%6.1f%11d%s  %s %s" % (minute, series["quoral1"][-1].caches_kib, cells, time.strftime("%T"), step),
+        print("%6.1f%11d%11d%s  %s %s" % (minute, *series["quoral1"][-1][2:], cells, time.strftime("%T"), step),
               flush=True)
         if minute >= minutes:
             return series
@@ -235,8 +241,17 @@ def test_each_kind_of_fault_is_counted():
 
 def test_a_leak_is_told_from_a_cache_that_fills_and_empties():
     minutes = range(60)
-    series = {"quoral1": [Sample(9000 + 300 * min(n, 44), 50, 300 * (n % 45)) for n in minutes],
+    series = {"quoral1": [Sample(9000 + 300 * min(n, 44), 50, 300 * (n % 45), 8000 + 300 * (n % 45)) for n in minutes],
               "client": [Sample(2000 + 20 * n, 20, 0) for n in minutes],
               "steady-rep": [Sample(2000, 20 + n // 2, 0) for n in minutes],
               "steady-web": [Sample(2000 + 100 * min(n, 20), 20 + n % 3, 0) for n in minutes]}
     assert list(find_leaks(series)) == ["client", "steady-rep"]
+
+
+@pytest.mark.parametrize("leak, leaking", [(0, []), (100, ["quoral1"])])
+def test_a_leak_is_told_from_a_cache_whose_pages_were_returned(leak, leaking):
+    caches = [300 * n if n < 28 else 100 * (n - 28) for n in range(60)]
+    series = {name: [Sample(2000, 20, 0)] * 60 for name in LONG_LIVED}
+    series["quoral1"] = [Sample(9000 + cache + leak * n, 50, cache, 8000 + cache + leak * n)
+                         for n, cache in enumerate(caches)]
+    assert list(find_leaks(series)) == leaking
