@@ -69,7 +69,8 @@ def test_log_uses_its_whole_segment_without_space_for_the_next(binary, directory
     mount_point = disks.tmpfs(directory, SEGMENT + (SEGMENT >> 2))
     server = new_member("--wal-dir=" + mount_point + "/log", binary=binary)
     load, log = write_until_it_ends(server, "w", 1)
-    assert "filling the next log segment" in log and WARNING in log
+    # The size of its batches decides whether the member allocates the segment or fills it with zeros.
+    assert "the next log segment in %s/log: No space left on device" % mount_point in log and WARNING in log
     # The warning comes in the second half of the segment; all of the rest was used.
     with open(os.path.join(mount_point, "log", FIRST), "rb") as f:
         assert len(f.read().rstrip(b"\0")) >= SEGMENT - SEGMENT // 8
