@@ -202,8 +202,9 @@ def test_simultaneous_logins_succeed(new_cluster: Any) -> None:
     passwords = Passwords(new_cluster(FLAG, "--bcrypt-cost=11", size=1, secret=True))
     names_in_order = ["unknown"] + ["alice"] * 30
     connections = [passwords.connect() for _ in names_in_order]
-    for connection in connections:
-        connection.connect()
+    for connection in connections:  # the member soon closes a new connection that sends nothing
+        connection.request("GET", "/livez")
+        connection.getresponse().read()
     for connection, name in zip(connections, names_in_order):
         connection.request("POST", "/v3/auth/authenticate", json.dumps({"name": name, "password": "a"}))
     assert {connection.getresponse().status for connection in connections[1:]} == {200}
