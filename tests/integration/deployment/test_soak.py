@@ -167,10 +167,11 @@ def growth(samples):
 
     The memtable and the log's cache have bounds, but reach them only late in the run, so they do not count. After they
     have shrunk, a member may keep their pages or return them, so only the peaks of resident memory are comparable.
-    Returned pages can hide a leak below that peak, which the allocated memory still shows.
+    Returned pages can hide a leak below that peak, which the allocated memory still shows. A bridge has no caches.
     """
-    rss, descriptors, caches, allocated = zip(*samples)
-    resident = list(map(operator.sub, itertools.accumulate(rss, max), itertools.accumulate(caches, max)))
+    resident, descriptors, caches, allocated = zip(*samples)
+    if any(caches):
+        resident = list(map(operator.sub, itertools.accumulate(resident, max), itertools.accumulate(caches, max)))
     quarter = len(samples) // 4
     return [statistics.median(values[-quarter:]) - statistics.median(values[-2 * quarter:-quarter])
             for values in (resident, list(map(operator.sub, allocated, caches)), descriptors)]
@@ -255,3 +256,9 @@ def test_a_leak_is_told_from_a_cache_whose_pages_were_returned(leak, leaking):
     series["quoral1"] = [Sample(9000 + cache + leak * n, 50, cache, 8000 + cache + leak * n)
                          for n, cache in enumerate(caches)]
     assert list(find_leaks(series)) == leaking
+
+
+def test_an_early_peak_does_not_hide_the_leak_of_a_bridge():
+    series = {name: [Sample(2000, 20, 0)] * 60 for name in LONG_LIVED}
+    series["client"] = [Sample(5000 if n == 1 else 2000 + 20 * n, 20, 0) for n in range(60)]
+    assert list(find_leaks(series)) == ["client"]
