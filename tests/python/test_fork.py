@@ -1,9 +1,14 @@
-"""Uses every public method and property of every object in a forked child, while other threads hold their locks."""
+"""Uses every public method and property of every object in a forked child, while other threads hold their locks.
+
+Also forks while the client logs.
+"""
 
 import asyncio
 import concurrent.futures
 import faulthandler
 import inspect
+import io
+import logging
 import os
 import select
 import subprocess
@@ -20,6 +25,7 @@ import zmq.asyncio
 import quoral
 import quoral.aio
 from no_member import PATIENCE, NoMemberTest
+from quoral import _log
 
 CLOSERS = {"close": 0, "__exit__": 3, "__aexit__": 3}  # with their numbers of arguments
 PROTOCOLS = {"__enter__", "__aenter__", "__iter__", "__next__", "__aiter__", "__anext__", "__len__", "__getitem__",
@@ -77,7 +83,7 @@ class ForkTest(NoMemberTest):
             child = os.fork()
         if not child:
             try:
-                faulthandler.dump_traceback_later(PATIENCE, exit=True)
+                faulthandler.dump_traceback_later(PATIENCE, exit=True, file=sys.__stderr__)
                 function()
                 os._exit(0)
             finally:
@@ -99,6 +105,8 @@ class ForkTest(NoMemberTest):
                 if hasattr(thing, name):
                     use(thing, name, count)
 
+
+class InheritedObjects(ForkTest):
     def test_the_objects_of_a_client(self):
         client, receiver = self.client, self.socket(zmq.Context(), zmq.PULL)
         pool = client.pool("s")
@@ -217,6 +225,71 @@ class ForkTest(NoMemberTest):
                    "import quoral.aio\n"
                    "quoral.Client(sys.argv[1]).close()")
         subprocess.run([sys.executable, "-c", program, self.endpoint], check=True, timeout=PATIENCE)
+
+
+class ForkDuringAMessage(ForkTest):
+    """The client's thread logs to a buffered stream, whose lock the child inherits."""
+
+    def setUp(self):
+        super().setUp()
+        self.lines, self.on_write = [], lambda: None
+        raw = io.RawIOBase()
+        raw.writable, raw.write = lambda: True, self.write
+        self.stream = io.TextIOWrapper(io.BufferedWriter(raw))
+        self.logger = _log.SafeLogger("test")
+
+    def write(self, line):
+        self.on_write()
+        self.lines.append(bytes(line))
+        return len(line)
+
+    def patch(self, owner, name, value):
+        patch = mock.patch.object(owner, name, value)
+        patch.start()
+        self.addCleanup(patch.stop)
+
+    def assert_child_can_write(self):
+        is_writing, has_forked = threading.Event(), threading.Event()
+        self.addCleanup(has_forked.set)
+
+        def child():
+            self.on_write = lambda: None
+            self.logger.warning("child")
+            self.assertEqual(self.lines, [b"child\n"])
+            self.assert_child_keeps_buffered_text()
+
+        self.on_write = lambda: is_writing.set() or has_forked.wait()
+        self.client._engine.submit(lambda now: self.logger.warning("parent"))
+        self.assertTrue(is_writing.wait(PATIENCE))
+        self.in_child([], child)
+        has_forked.set()
+        self.assert_running(self.client)
+        self.assertEqual(self.lines, [b"parent\n"])
+
+    def assert_child_keeps_buffered_text(self):
+        self.stream.buffer.write(b"kept")
+        self.in_child([], lambda: self.stream.flush() or self.assertEqual(self.lines[-1], b"kept"))
+
+    def test_without_handlers(self):
+        self.patch(sys, "stderr", self.stream)
+        self.assert_child_can_write()
+
+    def test_with_the_root_loggers_handler_behind_unusual_ones(self):
+        closed = open(os.devnull, "w", encoding="utf-8")
+        closed.close()
+        others = [logging.StreamHandler(closed), logging.StreamHandler(io.StringIO()), logging.NullHandler()]
+        for handler in others:
+            handler.setLevel(logging.ERROR)
+        self.patch(_log.target, "handlers", others)
+        self.patch(logging.root, "handlers", [logging.StreamHandler(self.stream)])
+        self.assert_child_can_write()
+
+    def test_a_fork_after_a_message_discards_nothing(self):
+        self.patch(_log.target, "handlers", [logging.StreamHandler(self.stream)])
+        self.client._engine.submit(lambda now: self.logger.warning("parent"))
+        self.assert_running(self.client)
+        self.assertEqual(self.lines, [b"parent\n"])
+        self.assert_child_keeps_buffered_text()
 
 
 if __name__ == "__main__":
