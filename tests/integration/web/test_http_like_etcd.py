@@ -83,11 +83,13 @@ def hash_kv(server, revision):
 
 
 def cancel_reasons(server, requests, token):
+    """On a connection that stays open, etcd discards the requests that it has not read when its response begins."""
+    headers = {"Connection": "close"} | ({"Authorization": token} if token else {})
     with connect(server) as connection:
         body = "".join(json.dumps({"create_request": request}) for request in requests)
-        connection.request("POST", "/v3/watch", body, {"Authorization": token} if token else {})
-        response = connection.getresponse()
-        return [json.loads(response.readline())["result"].get("cancel_reason") for _ in requests]
+        connection.request("POST", "/v3/watch", body, headers)
+        with connection.getresponse() as response:
+            return [json.loads(response.readline())["result"].get("cancel_reason") for _ in requests]
 
 
 def test_refused_watches_have_etcds_reasons(new_member):
