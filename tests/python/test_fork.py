@@ -83,7 +83,7 @@ class ForkTest(NoMemberTest):
             child = os.fork()
         if not child:
             try:
-                faulthandler.dump_traceback_later(PATIENCE, exit=True, file=sys.__stderr__)
+                faulthandler.dump_traceback_later(PATIENCE, exit=True, file=2)
                 function()
                 os._exit(0)
             finally:
@@ -233,10 +233,14 @@ class ForkDuringAMessage(ForkTest):
     def setUp(self):
         super().setUp()
         self.lines, self.on_write = [], lambda: None
-        raw = io.RawIOBase()
-        raw.writable, raw.write = lambda: True, self.write
-        self.stream = io.TextIOWrapper(io.BufferedWriter(raw))
+        self.stream = self.open(io.BufferedWriter)
         self.logger = _log.SafeLogger("test")
+
+    def open(self, kind):
+        raw = io.RawIOBase()
+        raw.readable = raw.writable = raw.seekable = lambda: True
+        raw.write, raw.seek = self.write, lambda *_: 0
+        return io.TextIOWrapper(kind(raw))
 
     def write(self, line):
         self.on_write()
@@ -282,6 +286,32 @@ class ForkDuringAMessage(ForkTest):
             handler.setLevel(logging.ERROR)
         self.patch(_log.target, "handlers", others)
         self.patch(logging.root, "handlers", [logging.StreamHandler(self.stream)])
+        self.assert_child_can_write()
+
+    def test_with_a_stream_that_can_also_be_read(self):
+        self.stream = self.open(io.BufferedRandom)
+        self.patch(_log.target, "handlers", [logging.StreamHandler(self.stream)])
+        self.assert_child_can_write()
+
+    def test_with_a_wrapper_around_stderr(self):
+        self.patch(sys, "__stderr__", self.stream)
+        self.patch(sys, "stderr", mock.NonCallableMock(["write", "flush"], wraps=self.stream))
+        self.assert_child_can_write()
+
+    def test_with_a_handler_that_prints(self):
+        handler = logging.Handler()
+        handler.emit = lambda record: print(record.getMessage(), file=self.stream, flush=True)
+        self.patch(sys, "__stdout__", self.stream)
+        self.patch(_log.target, "handlers", [handler])
+        self.assert_child_can_write()
+
+    def test_while_the_exception_of_a_filter_is_printed(self):
+        def fail(record):
+            raise ValueError(record.getMessage())
+
+        self.patch(sys, "stderr", self.stream)
+        self.patch(sys, "__excepthook__", lambda kind, error, trace: print(error, file=sys.stderr, flush=True))
+        self.patch(_log.target, "filters", [lambda record: record.msg == "child" or fail(record)])
         self.assert_child_can_write()
 
     def test_a_fork_after_a_message_discards_nothing(self):
