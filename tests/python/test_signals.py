@@ -24,7 +24,7 @@ LOCAL = "tcp://127.0.0.1:*"
 SHORT = 0.02  # an exit_timeout
 SLOW = 5 * SHORT  # work that outlasts it
 STUCK = """
-import asyncio, signal, sys, time, quoral.aio
+import asyncio, signal, sys, threading, time, quoral.aio
 quoral._signals.CLEANUP = 0.1
 
 async def ignore_cancellation():
@@ -33,6 +33,12 @@ async def ignore_cancellation():
             await asyncio.sleep(3600)
         except asyncio.CancelledError:
             pass
+
+async def block_a_thread():
+    has_begun = threading.Event()
+    job = asyncio.get_running_loop().run_in_executor(None, lambda: has_begun.set() or time.sleep(3600))
+    has_begun.wait()  # until then, the job can still be cancelled
+    await job
 
 async def main():
     worker = asyncio.create_task(quoral.aio.Client(sys.argv[1]).serve("s", bytes, bind=%r, drain=0, exit_timeout=0.1))
@@ -228,7 +234,7 @@ class Asyncio(SignalTest):
         environment = {**os.environ, "PYTHONPATH": os.path.dirname(quoral.__path__[0])}
         programs = [subprocess.Popen([sys.executable, "-c", STUCK, self.endpoint, wait], env=environment,
                                      stderr=subprocess.PIPE)
-                    for wait in ("ignore_cancellation()", "asyncio.to_thread(time.sleep, 3600)", "time.sleep(3600)")]
+                    for wait in ("ignore_cancellation()", "block_a_thread()", "time.sleep(3600)")]
         for program in programs:
             self.addCleanup(program.kill)
         for program in programs:
