@@ -305,6 +305,15 @@ class ForkDuringAMessage(ForkTest):
         self.patch(_log.target, "handlers", [handler])
         self.assert_child_can_write()
 
+    def test_stdout_keeps_its_text_if_the_log_goes_elsewhere(self):
+        output = self.open(io.BufferedWriter)
+        output.buffer.write(b"kept")
+        self.patch(sys, "__stdout__", output)
+        self.patch(_log, "logging_threads", [0])
+        for handlers in ([], [logging.StreamHandler(self.stream)]):
+            self.patch(logging.root, "handlers", handlers)
+            self.in_child([], lambda: output.flush() or self.assertEqual(self.lines, [b"kept"]))
+
     def test_while_the_exception_of_a_filter_is_printed(self):
         def fail(record):
             raise ValueError(record.getMessage())
