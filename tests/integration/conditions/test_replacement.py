@@ -38,7 +38,7 @@ def test_replacement_under_all_conditions(build, new_cluster, monkeypatch):
         assert not server.log_entries("ready to serve")
         runner.await_progress("while the new member is down")
         cluster.disconnect()
-        server.start()
+        server.start(timeout=10 * support.PATIENCE_S)  # it first receives a snapshot of 300 MB
         cluster.wait_for_voters("m0", "m1", "m2")
         runner.await_progress("after the replacement")
 
